@@ -19,12 +19,12 @@ final class AddOnController: Sendable {
   private static let ports: Value = [
     ["name": "dns", "port": 53, "protocol": "UDP"], ["name": "dns-tcp", "port": 53, "protocol": "TCP"],
   ]
-  /// The API takes no more in a slice. Pods of further nodes ask these.
+  /// The API's limit on endpoints in one EndpointSlice. Pods on nodes beyond the limit query the listed nodes.
   private static let mostEndpoints: Int = 1_000
 
   private let context: ControllerContext
   let queue: WorkQueue<AddOnObject> = WorkQueue()
-  /// A deleted Service stays away until the next leader starts, so that a user can create another.
+  /// A deleted Service isn't recreated until the next leader starts, so that a user can create a replacement.
   private let hasSeenService: Atomic<Bool> = Atomic(false)
 
   init(_ context: ControllerContext, _ objects: [AddOnObject]) {
@@ -68,10 +68,11 @@ final class AddOnController: Sendable {
     return claim.className == AddOnObject.storageClass.rawValue && claim.volumeName.isEmpty
   }
 
-  /// Only once a claim needs it: a class's provisioner can't be changed, so ours would keep the real one out.
+  /// Creates the StorageClass only when a claim needs it. A class's provisioner is immutable, so our class would block
+  /// the installation of the real local-path-provisioner.
   private func createStorageClass() async throws {
     let name = AddOnObject.storageClass.rawValue
-    // Volumes made by hand bind at once while their class doesn't exist.
+    // Statically provisioned volumes bind immediately as long as their class doesn't exist, so don't create it then.
     let volumes = context.informer(.volumes).list(index: ControllerContext.byClass, name)
     guard context.informer(.storageClasses).get(name: name) == nil,
       volumes.allSatisfy({ $0["metadata"]["annotations"].has("pv.kubernetes.io/provisioned-by") }),
@@ -84,8 +85,8 @@ final class AddOnController: Sendable {
 
   // MARK: kube-dns
 
-  /// A node's name server. The hint keeps queries on their node. `internalTrafficPolicy` would do that too, but would
-  /// stay in the Service when a user applies CoreDNS's over it.
+  /// The endpoint of a node's DNS server. The topology hint keeps queries on their own node. `internalTrafficPolicy`
+  /// would do that too, but would stay in the Service when a user applies CoreDNS's Service over it.
   private static func endpoint(_ object: Value) -> Value? {
     let node = NodeView(object)
     let gateway = CIDR.assigned(to: object).flatMap { $0.size > 2 ? $0[1] : nil }
@@ -132,7 +133,8 @@ final class AddOnController: Sendable {
       ])
   }
 
-  /// At the range's tenth address if that is free: CoreDNS's manifests name it, and a cluster IP can't be changed.
+  /// Creates the Service at the tenth address of the service range, if that is free. CoreDNS's manifests specify this
+  /// address, and a cluster IP is immutable.
   private func createService() async throws {
     let api = context.informer(.services).get(namespace: "default", name: "kubernetes")
     guard var bytes = api?["spec"]["clusterIP"].string.flatMap({ IPAddress($0) })?.bytes else { return }

@@ -20,7 +20,7 @@ extension ControllerContext {
   static let byFreeClass: String = "free class"
   /// Pods that use the claim with this key, and volumes that name it.
   static let byClaim = "claim"
-  /// Pods to which their node leads this host port, as `80/TCP`.
+  /// Pods to which their node forwards this host port, written as `80/TCP`.
   static let byHostPort: String = "host port"
 
   /// Every kind gets `byController` and `byNamespace`; some get more.

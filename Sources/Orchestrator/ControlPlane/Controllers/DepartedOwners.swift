@@ -1,8 +1,8 @@
 import KubeClient
 import Synchronization
 
-/// Deleted objects that others name as their owners, with their types: a custom kind may be gone before these others
-/// are judged.
+/// Deleted objects that dependents still name as owners, with their resource types. The types are kept because a
+/// CustomResourceDefinition may be deleted before the garbage collector processes the dependents.
 final class DepartedOwners: Sendable {
   private struct State {
     var types: [String: ResourceType] = [:]
@@ -23,7 +23,8 @@ final class DepartedOwners: Sendable {
     }
   }
 
-  /// - Parameter identity: all that names the owner. A reference with a wrong name says nothing of the right one.
+  /// - Parameter identity: all fields that identify the owner. A failed lookup under a wrong name proves nothing about
+  ///   a reference with the right name.
   func noteAbsent(_ identity: [String]) {
     state.withLock { state in
       if state.absent.count >= Self.capacity { state.absent = [] }

@@ -4,9 +4,10 @@ import KubeClient
 /// One attempt to empty a namespace: lists its kinds, deletes what it finds, and lists those kinds again.
 ///
 /// Pods come first, and the rest waits until they are gone: no pod runs on without the network policy that confines it
-/// (Kubernetes enhancement 5080, "Ordered Namespace Deletion"). Otherwise requests go side by side, so the API server
-/// shares one read of the store's revision among the lists, and the store one sync among the deletions. Each deletion
-/// names a uid, which `deletecollection` can't: a late one can't hit a new namespace of the same name.
+/// (Kubernetes enhancement 5080, "Ordered Namespace Deletion"). Apart from that, requests run concurrently, so the
+/// lists share one read of the store's revision, and the deletions share one disk sync. Each deletion has a uid
+/// precondition, which `deletecollection` doesn't support, so a late request can't delete anything in a new namespace
+/// of the same name.
 struct NamespaceSweep: Sendable {
   /// Requests under way at a time.
   static let width: Int = 8
@@ -27,7 +28,8 @@ struct NamespaceSweep: Sendable {
     for (type, objects) in try await find(types, &remains) {
       let living = objects.map(AnyObjectView.init).filter { !$0.isBeingDeleted }
       if living.isEmpty { remains.add(objects, of: type) } else { deleted.append(type) }
-      // What a webhook protects keeps nothing else alive. One that doesn't answer takes its time for each object.
+      // If a webhook denies one deletion, the other objects are still deleted. But stop after a server error: an
+      // unresponsive webhook would time out again for each object.
       let refusals = try await Self.inBatches(living) { object -> StatusError? in
         do { try await delete(type, object) } catch let error as StatusError {
           return error.code == 404 || error.code == 409 ? nil : error
@@ -47,7 +49,7 @@ struct NamespaceSweep: Sendable {
   ) async throws -> [(ResourceType, [Value])] {
     let answers = try await Self.inBatches(types) { type -> Result<[Value], StatusError> in
       do { return .success(try await list(type)) } catch let error as StatusError {
-        // A kind that has just gone took its objects along.
+        // A 404 means that the kind was just removed, together with its objects.
         return error.code == 404 ? .success([]) : .failure(error)
       }
     }
@@ -61,7 +63,8 @@ struct NamespaceSweep: Sendable {
     return found
   }
 
-  /// The results in the order of the items. No batch follows one with a result that `isLast` holds for.
+  /// Runs `work` in concurrent batches and returns the results in the order of the items. Stops after the first batch
+  /// with a result that satisfies `isLast`.
   private static func inBatches<Item: Sendable, Output: Sendable>(
     _ items: [Item], _ work: @escaping @Sendable (Item) async throws -> Output,
     until isLast: (Output) -> Bool = { _ in false }

@@ -7,13 +7,13 @@ import Synchronization
 /// store, no node can, so that time must not count.
 final class ObservedClock: Sendable {
   private static let tickInterval: Duration = .seconds(1)
-  /// A tick that comes later than this means that the process stood still.
+  /// A longer gap between two ticks means that the process was stalled.
   static let longestStep: Duration = .seconds(2)
 
-  /// The time up to the last tick, and that tick; nil while nothing is observed.
+  /// The observed time up to the last tick, and the time of that tick. `tick` is nil while not observing.
   private let state: Mutex<(elapsed: Duration, tick: MonotonicTime?)> = Mutex((.zero, nil))
 
-  /// Since the start of this term of leadership.
+  /// The observed time since the start of this leadership term.
   func elapsed(at now: MonotonicTime = .now) -> Duration {
     state.withLock { $0.elapsed + ($0.tick.map { min(now - $0, Self.longestStep) } ?? .zero) }
   }

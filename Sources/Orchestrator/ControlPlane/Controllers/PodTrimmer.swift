@@ -1,8 +1,9 @@
 import KubeAPI
 import KubeClient
 
-/// Takes out of cached pods what no controller reads: volume mounts, projected volumes, the ids of containers and images,
-/// and what only the node cares about. Without them the replicas of a template share their containers.
+/// Strips the fields that no controller reads from cached pods: volume mounts, projected volumes, container and image
+/// ids, and fields that only the node uses. After that, the replicas of a template can share the memory of their
+/// containers.
 ///
 /// So a controller patches a pod, and never writes a cached one back.
 struct PodTrimmer: Sendable {
@@ -11,7 +12,7 @@ struct PodTrimmer: Sendable {
   ]
   private static let status = ["hostIP", "hostIPs"]
   private static let containerStatus = ["containerID", "imageID", "volumeMounts"]
-  /// Only a Job's pod failure policy may ask for these.
+  /// Conditions that no controller reads, except for a Job's pod failure policy.
   private static let startConditions: [Value] = ["PodReadyToStartContainers", "Initialized", "ContainersReady"]
 
   private let containers = ValueInterner()
@@ -36,7 +37,7 @@ struct PodTrimmer: Sendable {
     return !owners.isEmpty && !owners.contains { $0["kind"] == "Job" }
   }
 
-  /// An object, or each one of a list, without some members.
+  /// Removes the given keys from an object, or from each object in a list.
   private static func removing(_ keys: [String], from value: Value) -> Value {
     if let elements = value.array { return .array(elements.map { removing(keys, from: $0) }) }
     return value.object.map { .object($0.filter { !keys.contains($0.key) }) } ?? value

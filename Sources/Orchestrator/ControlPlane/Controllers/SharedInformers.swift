@@ -4,9 +4,9 @@ import Synchronization
 
 /// One informer for each kind that a controller asks for, as client-go's shared informer factory.
 ///
-/// Controllers ask while they are made. Then `start` fixes the set, and the controllers run once every cache is filled.
-/// A first request after that is a bug, and stops the process: its cache would be empty, and a controller would take
-/// that for a cluster without such objects.
+/// Controllers request their informers during initialization. Then `start` fixes the set, and the controllers run once
+/// every cache is filled. A first request after that is a bug, and stops the process: its cache would be empty, and a
+/// controller would take that for a cluster without such objects.
 final class SharedInformers: Sendable {
   private struct State {
     var informers: [ResourceType: Informer] = [:]
@@ -30,7 +30,7 @@ final class SharedInformers: Sendable {
     }
   }
 
-  /// Those that were asked for so far, in no order.
+  /// All informers requested so far, in no particular order.
   var all: [Informer] { state.withLock { Array($0.informers.values) } }
 
   /// Runs each informer as a task of `group`, and returns when all caches are filled or the task is cancelled.

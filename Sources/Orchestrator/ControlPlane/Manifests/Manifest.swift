@@ -3,20 +3,21 @@ import KubeAPI
 import KubeYAML
 import TextFiles
 
-/// An object as a file names it.
+/// The identity of an object in a manifest file.
 struct ManifestReference: Sendable, Hashable, CustomStringConvertible {
   var kind: GroupVersionKind
-  /// `default` where the file names none, for kinds without namespaces too: only the API server knows which those are.
+  /// `default` if the file specifies no namespace. That includes cluster-scoped kinds, because only the API server
+  /// knows a kind's scope.
   var namespace: String
   var name: String
 
-  /// Whether both mean one object, in whichever version.
+  /// Whether both references identify the same object, regardless of API version.
   func isSame(as other: ManifestReference, isNamespaced: Bool) -> Bool {
     name == other.name && kind.kind == other.kind.kind && kind.group == other.kind.group
       && (!isNamespaced || namespace == other.namespace)
   }
 
-  /// Other objects live in it, or are of its kind.
+  /// Whether this is a Namespace or a CustomResourceDefinition, which other objects depend on.
   var isPrerequisite: Bool {
     (kind.group.isEmpty && kind.kind == "Namespace")
       || (kind.group == "apiextensions.k8s.io" && kind.kind == "CustomResourceDefinition")
@@ -28,13 +29,13 @@ struct ManifestReference: Sendable, Hashable, CustomStringConvertible {
 /// The objects of one file. A file is taken whole or not at all.
 struct Manifest: Sendable {
   enum Limits {
-    /// Their names must fit into one ConfigMap.
+    /// The maximum number of objects per file. Their names must fit into one ConfigMap.
     static let objects = 2_000
-    /// Shorter values are parts of ordinary words, and hiding those would give them away.
+    /// Shorter Secret values aren't redacted: they occur inside ordinary words, so redacting them would reveal them.
     static let shortestSecret: Int = 4
   }
 
-  /// What is wrong, after the file's name and the line.
+  /// A parse error. Its text starts with the file name and the line.
   struct Failure: Error, Equatable, CustomStringConvertible {
     let description: String
     init(_ description: String) { self.description = description }
@@ -43,10 +44,10 @@ struct Manifest: Sendable {
   struct Object: Sendable {
     var reference: ManifestReference
     var value: Value
-    /// Where its document begins.
+    /// The line on which the object's YAML document begins.
     var line: Int
 
-    /// A message about the object, without the values of a Secret: refusals quote them, and Events are read widely.
+    /// Redacts a Secret's values from a message about it: API errors quote the values, and many users can read Events.
     func hidingSecrets(in message: String) -> String {
       guard reference.kind.group.isEmpty, reference.kind.kind == "Secret" else { return message }
       func texts(_ value: Value) -> [String] {
@@ -65,10 +66,10 @@ struct Manifest: Sendable {
   ]
 
   private(set) var objects: [Object] = []
-  /// Of the objects: comments and line ends don't count.
+  /// A checksum of the parsed objects, so comments and line endings don't affect it.
   private(set) var checksum = ""
 
-  /// What a deleted file stands for.
+  /// The manifest that represents a deleted file.
   static let empty: Manifest = Manifest()
 
   private init() { checksum = Self.hash(Value.array([]).json) }

@@ -8,11 +8,12 @@ import Primitives
 /// Every tick it lists the folder, and compares what it applied with its informers, which see only objects of
 /// manifests. While nothing differs it sends no request. A file that needs work gets a `ManifestSync`.
 ///
-/// Each control-plane machine runs one for its own folder, without an election: an operator's file must count wherever
-/// it is put. `ManifestRecord` keeps them from undoing each other's work.
+/// Each control-plane machine runs one for its own folder, without an election: an operator's file must take effect on
+/// whichever machine it is put. `ManifestRecord` keeps the controllers from undoing each other's work.
 public actor ManifestController {
   public enum Limits {
-    /// A changed file counts when it is the same at two ticks in a row: an editor may be halfway through.
+    /// The scan interval. A changed file is read only when it is the same at two consecutive ticks, because an editor
+    /// may be halfway through saving it.
     public static let tick: Duration = .seconds(1)
     /// A deleted file is pruned after this many ticks: editors and deployment tools delete a file to replace it.
     static let deletionTicks: Int = 5
@@ -20,31 +21,31 @@ public actor ManifestController {
     static let writerTicks: Int = 30
     /// A file that failed is tried again after one tick, then two, four, up to this many.
     static let longestPauseTicks = 16
-    /// Events last an hour. A problem that stays is told again before.
+    /// The interval at which a persistent problem is reported again. Events expire after an hour.
     static let reminder: Duration = .seconds(1_800)
-    /// How many problems of a file are told, and how long each may be.
+    /// The maximum number of problems reported per file, and the maximum length of each.
     static let problems = 5
     static let problemCharacters = 1_000
   }
 
   private struct File {
     var version: ManifestFolder.Version
-    /// Nil while it is broken.
+    /// Nil while the file can't be read or parsed.
     var manifest: Manifest?
     /// The last content that could be read, which says what the file is responsible for.
     var lastManifest: Manifest?
     /// Set once the file is gone. Its manifest is the empty one then.
     var deletion: Deletion?
-    /// Why it is broken.
+    /// Why the file can't be read or parsed.
     var failure: String?
-    /// It changed while this process ran, and the record doesn't know yet.
+    /// Whether the file changed while this process ran, and its `ManifestRecord` doesn't reflect that yet.
     var isEdited: Bool
     var applied: [ManifestReference: ManifestSync.Applied] = [:]
     /// The tick of the next attempt; nil where none is needed until something changes.
     var dueTick: Int? = 0
-    /// It is applied, and its pruning waits for files that are being written.
+    /// Whether the file is applied, but its pruning waits for other files that are still being written.
     var awaitsPruning: Bool = false
-    /// In a row.
+    /// The number of consecutive failures.
     var failedAttempts = 0
     var told: [String] = []
     var toldAt = ContinuousClock.now
@@ -67,14 +68,14 @@ public actor ManifestController {
   /// The files as they were at the start.
   private let initial: [String: ManifestFolder.Version]
   private var files: [String: File] = [:]
-  /// The files that are changing or open for writing, each with the tick since when.
+  /// The files that are changing or open for writing, each with the tick at which that was first seen.
   private var unfinished: [String: Int] = [:]
   private var informers: [ResourceType: (informer: Informer, task: Task<Void, Never>)] = [:]
 
   public init(directory: String, client: APIClient, tick: Duration = Limits.tick, log: Logger) {
     let folder = ManifestFolder(path: directory)
     var first = folder.list()
-    // The first tick tells them.
+    // Clear the problems so that the first tick sees them as new and logs them.
     first.problems = []
     self.folder = folder
     self.client = client
@@ -93,7 +94,7 @@ public actor ManifestController {
     var isServed = false
     while true {
       do { try await Task.sleep(for: tick) } catch { return }
-      // Before that, Events about broken files would be lost.
+      // Wait until the API server serves kube-system. Before that, Events about broken files would be lost.
       if !isServed { isServed = (try? await client.get(.namespaces, name: ManifestRecord.namespace)) != nil }
       guard isServed else { continue }
       ticks += 1
@@ -166,10 +167,10 @@ public actor ManifestController {
   }
 
   private func isDue(_ name: String) -> Bool {
-    // While it is being rewritten, its old content is not forced on anybody.
+    // Don't reapply a file's old content while the file is being rewritten.
     guard let file = files[name], file.manifest != nil, unfinished[name] == nil else { return false }
     if let deletion = file.deletion {
-      // Its objects may have moved into a file that was written since and can't be read.
+      // The deleted file's objects may have moved into a file that was written since and can't be read.
       let mayHaveMoved = files.contains { other, file in
         file.failure != nil && deletion.listing.files[other] != file.version
       }
@@ -184,7 +185,7 @@ public actor ManifestController {
     }
   }
 
-  /// Follows the kinds that files have, and no others.
+  /// Runs an informer for each kind that the files have applied, and stops the other informers.
   private func keepInformers() {
     let types = Set(files.values.flatMap { file in file.applied.values.map(\.type) })
     for (type, entry) in informers where !types.contains(type) {
@@ -199,7 +200,8 @@ public actor ManifestController {
 
   // MARK: Acting
 
-  /// Takes files through the steps together: namespaces and definitions of all, the rest of all, pruning.
+  /// Syncs the files together, phase by phase: the Namespaces and CustomResourceDefinitions of all files, then all
+  /// other objects, then pruning.
   private func sync(_ names: [String]) async {
     if names.isEmpty { return }
     var attempts: [String: ManifestSync] = [:]
@@ -225,14 +227,14 @@ public actor ManifestController {
     }
   }
 
-  /// - Returns: nil where the file stands by, or its record can't be had.
+  /// - Returns: nil if another machine's file takes precedence, or the record can't be read or written.
   private func begin(_ name: String) async -> ManifestSync? {
     guard let file = files[name], let manifest = file.manifest else { return nil }
     files[name]?.awaitsPruning = false
     do {
       var attempt = try await ManifestSync(
         manifest, file: name, written: file.version.written, applied: file.applied, client: client)
-      // Deleting a file that stood by must not prune the objects of the one that counts.
+      // Deleting a superseded file must not prune the objects of the file that is in effect.
       if file.deletion != nil, ![file.lastManifest?.checksum, manifest.checksum].contains(attempt.recordedChecksum) {
         files[name] = nil
         return nil
@@ -270,7 +272,7 @@ public actor ManifestController {
   }
 
   private func fail(_ name: String, _ error: any Error) {
-    // The pause holds for objects that changed, too.
+    // Forget the applied objects, so that a change to one of them doesn't bypass the retry backoff.
     files[name]?.applied = [:]
     if error is ManifestSync.Superseded {
       files[name]?.dueTick = 0
@@ -283,13 +285,13 @@ public actor ManifestController {
     let before = files[name]?.failedAttempts ?? 0
     files[name]?.failedAttempts = before + 1
     files[name]?.dueTick = ticks + backoffDelay(first: 1, doublings: before, last: Limits.longestPauseTicks)
-    // A first failure often passes by itself: a new namespace has no service account yet.
+    // Don't report a first failure, which is often transient: a new namespace has no service account yet.
     if before > 0 { tell(problems, of: name, reason: "ApplyManifestFailed", record: record) }
   }
 
-  /// Says in the log and by Events what is wrong with a file, unless just that was said a short while ago.
+  /// Reports a file's problems in the log and as Events, unless the same problems were reported recently.
   ///
-  /// - Parameter record: null where it is not at hand.
+  /// - Parameter record: the record's ConfigMap, or null if the caller doesn't have it.
   private func tell(_ problems: [String], of name: String, reason: String, record: Value) {
     guard let file = files[name], problems != file.told || .now - file.toldAt > Limits.reminder else { return }
     files[name]?.told = problems

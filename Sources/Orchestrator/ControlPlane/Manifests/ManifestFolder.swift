@@ -3,11 +3,11 @@ import TextFiles
 
 /// Finds and reads the manifests below a folder: `.yaml`, `.yml` and `.json`, in subfolders too.
 ///
-/// As with k3s, `NAME.skip` beside a file or folder leaves it out. So does a dot at the start of a name, as editors'
-/// and git's files have it.
+/// As with k3s, `NAME.skip` beside a file or folder leaves it out. Names that start with a dot, such as editors' and
+/// git's files, are skipped too.
 struct ManifestFolder: Sendable {
   enum Limits {
-    /// Names looked at in one scan, which comes every second.
+    /// The maximum number of directory entries in one scan. A scan runs every second.
     static let entries = 10_000
     static let depth = 16
     static let fileBytes = 16 << 20
@@ -35,12 +35,12 @@ struct ManifestFolder: Sendable {
   struct Listing: Sendable {
     /// By their paths below the folder.
     var files: [String: Version] = [:]
-    /// What could not be looked at.
+    /// Messages about the files and folders that couldn't be read.
     var problems: Set<String> = []
     /// The folders that were read, by their paths below the top: `""`, `"apps/"`.
     var identities: [String: Identity] = [:]
     fileprivate var entries = 0
-    /// The folders seen, by device and inode: links may lead in a circle.
+    /// The folders seen, by device and inode: symlinks may form a cycle.
     fileprivate var folders: Set<[UInt64]> = []
   }
 
@@ -123,7 +123,7 @@ struct ManifestFolder: Sendable {
   /// Whether somebody deleted a file, or a subfolder with it. A file is also missing from a listing when it is skipped,
   /// when its link leads nowhere, and when a folder above it is unreadable, unmounted or replaced.
   ///
-  /// - Parameter identities: of the last listing that had the file.
+  /// - Parameter identities: the folder identities from the last listing that had the file.
   func isDeleted(_ name: String, since identities: [String: Identity]) -> Bool {
     var folder = ""
     for part in name.split(separator: "/") {

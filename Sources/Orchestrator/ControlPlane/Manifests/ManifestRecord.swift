@@ -1,16 +1,18 @@
 import KubeAPI
 
-/// What the cluster remembers of a file: which content counts, and which objects it made. A ConfigMap in kube-system.
+/// The cluster's record of a manifest file: which content is in effect, and which objects it created. It is stored as a
+/// ConfigMap in kube-system.
 ///
-/// Machines may have different files of one name. The one that was written last counts, and the others stand by:
+/// Machines may have different files with the same name. The file that was written last wins, and the others stand by:
 ///
 ///     machine a writes web.yaml at 10:00 ── the record says: a's content, 10:00
 ///     machine b writes web.yaml at 10:05 ── the record says: b's content, 10:05 ── a stands by, and says so
 ///
-/// Every change of the record raises `written`, and no file that stays as it is passes it twice. So they come to rest.
+/// Every change of the recorded content increases `written`, so an unchanged file can win at most once, and the
+/// machines converge.
 struct ManifestRecord: Sendable, Equatable {
   static let namespace = "kube-system"
-  /// On records, and on the objects of files; its value is the record's name.
+  /// The label on records and on the objects that files create. Its value is the record's name.
   static let label = "martlet.io/manifest"
 
   /// The file's path below the folder.
@@ -18,9 +20,9 @@ struct ManifestRecord: Sendable, Equatable {
   var checksum = ""
   /// See `ManifestFolder.Version.written`.
   var written: Int64 = 0
-  /// The objects that the file has, noted before they are made.
+  /// The objects in the file, recorded before they are created.
   var objects: [ManifestReference] = []
-  /// Those that it had before, until they are pruned.
+  /// The objects that were removed from the file and aren't pruned yet.
   var leftovers: [ManifestReference] = []
 
   init(file: String) { self.file = file }
@@ -68,10 +70,10 @@ struct ManifestRecord: Sendable, Equatable {
     return ["apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data]
   }
 
-  /// The record once this machine's file counts.
+  /// The record updated so that this machine's file is in effect.
   ///
-  /// - Parameter isEdited: this process saw the file change. That counts whatever the clocks say.
-  /// - Returns: nil where another machine's file counts.
+  /// - Parameter isEdited: whether this process saw the file change. The file then wins regardless of timestamps.
+  /// - Returns: nil if another machine's file takes precedence.
   func adopting(_ manifest: Manifest, written: Int64, isEdited: Bool) -> ManifestRecord? {
     var record = self
     if checksum != manifest.checksum {

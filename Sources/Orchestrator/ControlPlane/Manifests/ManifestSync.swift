@@ -1,13 +1,13 @@
 import KubeAPI
 import KubeClient
 
-/// One attempt to make the cluster what one file says: note its objects in its record, apply them, then prune.
+/// One attempt to make the cluster match one file: list the file's objects in its record, apply them, then prune.
 struct ManifestSync: Sendable {
   /// An object as it was right after it was applied.
   struct Applied: Sendable {
     var type: ResourceType
     var resourceVersion: Value
-    /// Without what changes by itself.
+    /// The object without its status, resourceVersion, kind and apiVersion.
     var content: Value
 
     init(_ object: Value, of type: ResourceType) {
@@ -18,7 +18,7 @@ struct ManifestSync: Sendable {
       content["metadata"].remove("resourceVersion")
     }
 
-    /// Whether nobody has changed it since.
+    /// Whether the object is unchanged since it was applied.
     func isCurrent(_ object: Value) -> Bool {
       object["metadata"]["resourceVersion"] == resourceVersion || Applied(object, of: type).content == content
     }
@@ -36,11 +36,11 @@ struct ManifestSync: Sendable {
   private var record: ManifestRecord
   /// The record as the API server has it; null where there is none yet.
   private(set) var stored: Value
-  /// What the API server serves, asked for once in an attempt.
+  /// The discovery results by API version, cached within an attempt.
   private var resources: [String: [Value]] = [:]
   /// Objects that aren't applied again while they stay as they are.
   private(set) var applied: [ManifestReference: Applied]
-  /// What was refused or could not be done.
+  /// Messages about the objects that couldn't be applied or pruned.
   private(set) var failures: [String] = []
   /// Objects that another file has, too.
   private(set) var conflicts: [String] = []
@@ -64,12 +64,12 @@ struct ManifestSync: Sendable {
 
   // MARK: The record
 
-  /// The checksum of the content that counts in the cluster.
+  /// The checksum of the content that is in effect in the cluster.
   var recordedChecksum: String { record.checksum }
   /// Whether objects that the file had are yet to be pruned.
   var hasLeftovers: Bool { !record.leftovers.isEmpty }
 
-  /// - Returns: false where another machine's file of this name counts.
+  /// - Returns: false if another machine's file of the same name takes precedence.
   mutating func claim(isEdited: Bool) async throws -> Bool {
     guard let adopted = record.adopting(manifest, written: written, isEdited: isEdited) else { return false }
     try await save(adopted)
@@ -92,7 +92,8 @@ struct ManifestSync: Sendable {
     record = new
   }
 
-  /// Comes before each write: an attempt may take long, and must not undo what a newer file has done meanwhile.
+  /// Checks before each write that the record still has this file's checksum. An attempt may take long, and must not
+  /// undo what a newer file has done meanwhile.
   private func checkRecord() async throws {
     let current = try await Self.findRecord(ManifestRecord.name(ofFile: file), client)
     guard current?["data"]["checksum"].string == manifest.checksum else { throw Superseded() }
@@ -110,7 +111,8 @@ struct ManifestSync: Sendable {
 
   // MARK: Applying
 
-  /// Applies the namespaces and definitions, or all else. An object that is refused keeps no other from being applied.
+  /// Applies either the Namespaces and CustomResourceDefinitions, or all other objects. A rejected object doesn't keep
+  /// the others from being applied.
   mutating func apply(prerequisites: Bool) async throws {
     // Other files may have defined kinds since.
     resources = [:]
@@ -138,7 +140,7 @@ struct ManifestSync: Sendable {
       guard written > other.written else {
         return conflicts.append("\(file):\(object.line): \(reference) is managed by \(other.file), which is newer")
       }
-      // Or the other file would take it back.
+      // Raise the record's timestamp, or the other file would take the object back.
       var raised = record
       raised.written = max(record.written, written)
       try await save(raised)
@@ -184,10 +186,11 @@ struct ManifestSync: Sendable {
 
   // MARK: Pruning
 
-  /// Deletes what the file had and has no more. After any failure it deletes nothing: what was refused may be the
-  /// replacement.
+  /// Deletes the objects that were removed from the file. After any failure it deletes nothing, because the rejected
+  /// object may be the replacement for a removed one.
   ///
-  /// - Parameter wanted: the objects of all files here, this one's too. One that moved to another file stays.
+  /// - Parameter wanted: the objects of all local files, including this one. An object that moved to another file
+  ///   stays.
   mutating func prune(except wanted: [ManifestReference]) async throws {
     guard failures.isEmpty else { return }
     var kept: Set<ManifestReference> = []
@@ -208,7 +211,7 @@ struct ManifestSync: Sendable {
     guard let type = try await resourceType(of: reference.kind),
       !wanted.contains(where: { $0.isSame(as: reference, isNamespaced: type.isNamespaced) }),
       let live = try await Self.find(type, namespace: reference.namespace, name: reference.name, client),
-      // Another file, or somebody who made it anew, may have it now.
+      // The object may now belong to another file, or to a user who recreated it.
       live["metadata"]["labels"][ManifestRecord.label].string == ManifestRecord.name(ofFile: file)
     else { return }
     try await checkRecord()
@@ -218,7 +221,7 @@ struct ManifestSync: Sendable {
         uid: live["metadata"]["uid"].string, propagation: "Background")
       pruned += 1
     } catch let error as StatusError where error.code == 404 {
-      // Another machine has the same file.
+      // Another machine with the same file has already deleted the object.
     }
   }
 }

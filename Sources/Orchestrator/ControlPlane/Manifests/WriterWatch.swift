@@ -10,7 +10,7 @@ final class WriterWatch {
     var name: String
   }
 
-  /// Negative where the user has too many; then no file counts as being written.
+  /// The inotify descriptor. Negative if the user has too many inotify instances; then no file counts as being written.
   private let descriptor: Int32 = inotify_init1(Int32(IN_NONBLOCK | IN_CLOEXEC))
   /// By the folders' paths, each with a slash at its end.
   private var watches: [String: Int32] = [:]
@@ -23,7 +23,7 @@ final class WriterWatch {
     let mask = UInt32(IN_MODIFY | IN_CLOSE_WRITE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO | IN_EXCL_UNLINK)
     let former = Set(watches.values)
     watches = [:]
-    // A folder that is watched already keeps its number.
+    // A folder that is already watched keeps its watch descriptor.
     for folder in folders { watches[folder] = inotify_add_watch(descriptor, folder, mask) }
     for watch in former.subtracting(watches.values) { inotify_rm_watch(descriptor, watch) }
     readEvents()

@@ -1,7 +1,7 @@
 import KubeAPI
 import KubeClient
 
-/// How the scheduler tells the API server what it has decided for a pod.
+/// The requests that write the scheduler's decision for a pod to the API server.
 extension APIClient {
   func bind(_ pod: PodView, to node: String) async throws {
     let binding: Value = [
@@ -12,7 +12,7 @@ extension APIClient {
     try await create(.pods, namespace: pod.namespace, binding, name: pod.name, subresource: "binding")
   }
 
-  /// Sets the condition `PodScheduled` to false, unless the pod says all that already.
+  /// Sets the condition `PodScheduled` to false, unless the pod's status is already up to date.
   ///
   /// - Parameter nominated: the node that has room for the pod soon; nil for none.
   func markUnschedulable(

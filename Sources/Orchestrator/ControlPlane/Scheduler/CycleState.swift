@@ -12,14 +12,15 @@ struct CycleState {
   let spread: PodTopologySpread
   let podAffinity: InterPodAffinity
   let devices: DynamicResources?
-  /// By slot, with nominated pods.
+  /// The usage of each node, by slot, including nominated pods.
   let usages: [NodeUsage]
   private let infos: [NodeInfo]
-  /// They count on their nodes, besides the pods in `infos`.
+  /// The nominated pods, which count on their nodes in addition to the pods in `infos`.
   private let nominated: [NodeSlot: [PlacedPod]]
-  /// The reasons of a node that lacks CPU and memory; nil if other filters or resources may come first.
+  /// The rejection reasons for a node that lacks both CPU and memory; nil if another filter or resource may reject the
+  /// node first.
   private var bothLacking: [String]?
-  /// The filters that may reject a node which `NodeUsage.surelyAdmits` the pod. For most pods there are none.
+  /// The filters that may reject a node even if `NodeUsage.surelyAdmits` is true. For most pods there are none.
   private(set) var podFilters: [FilterPlugin] = []
 
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {

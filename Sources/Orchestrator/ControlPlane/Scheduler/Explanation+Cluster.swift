@@ -1,9 +1,9 @@
 import KubeAPI
 
 extension Explanation {
-  /// The decision for a pod as if it had no node yet, from the lists of a cluster.
+  /// Explains how the pod would be scheduled if it had no node yet, from listed cluster objects.
   ///
-  /// - Parameter claims: those of the pod's namespace.
+  /// - Parameter claims: the PersistentVolumeClaims of the pod's namespace.
   public init(
     anew pod: PodView, nodes: [Value], pods: [Value], namespaces: [Value], budgets: [Value], claims: [Value],
     volumes: [Value], classes: [Value], catalog: StorageCatalog = StorageCatalog(), devices: DynamicResources? = nil

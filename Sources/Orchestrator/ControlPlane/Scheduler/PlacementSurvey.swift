@@ -1,17 +1,17 @@
 import KubeAPI
 
-/// Explains one pod's placement from objects that pass by one at a time, without keeping the cluster's pods.
+/// Explains one pod's placement from a stream of objects, without keeping the cluster's pods.
 ///
 /// Nearly all pods matter only as a part of their node's sums and of an equivalence class. A pod is kept only if it
 /// holds one of the host ports or claims, counts against a volume limit, or is nominated. Preemption needs whole pods,
-/// so where no node fits, `victimNodes` names the nodes whose pods must pass a second time.
+/// so where no node fits, `victimNodes` names the nodes whose pods must be added a second time.
 public struct PlacementSurvey: Sendable {
   public enum Limits {
-    /// Pods that preemption may choose from. The scheduler compares a tenth of the nodes.
+    /// The maximum number of pods that preemption may choose from. The scheduler itself compares a tenth of the nodes.
     public static let victims: Int = 5_000
   }
 
-  /// Without its node.
+  /// The pod to explain, with its `nodeName` cleared.
   private let pod: PodView
   private let hostPorts: [(protocol: String, address: String, port: Int64)]
   private let hasTerms: Bool
@@ -23,7 +23,7 @@ public struct PlacementSurvey: Sendable {
   /// By node, the pods of lower priority.
   private var lower: [String: (count: Int, requests: ResourceAmounts)] = [:]
 
-  /// - Parameter namespaces: their labels, by name.
+  /// - Parameter namespaces: the labels of each namespace, by name.
   public init(anew pod: PodView, namespaces: [String: Value], storage: PodStorage, devices: DynamicResources? = nil) {
     var unbound = pod.object
     unbound["spec"]["nodeName"] = .null

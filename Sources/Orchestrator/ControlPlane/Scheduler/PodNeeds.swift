@@ -1,15 +1,16 @@
 import KubeAPI
 
-/// What a pod that fits nowhere waits for. The pods of a template have equal needs, so an event is judged once for all.
+/// The conditions that an unschedulable pod waits for. The pods of a template have equal needs, so a cluster event is
+/// evaluated once for all of them.
 ///
-/// In doubt an event counts as helpful. Source: Kubernetes, "Scheduling Framework", QueueingHint.
+/// When in doubt, an event wakes the pod. Source: Kubernetes, "Scheduling Framework", QueueingHint.
 struct PodNeeds: Hashable {
   let priority: Int64
   let compute: ComputeResources
   let hasClaims: Bool
   let mayNeedDevices: Bool
   private let obstacles: Set<FilterPlugin>
-  /// Those of the affinity terms and spread constraints that keep the pod from some node.
+  /// The selectors of the affinity terms and spread constraints that keep the pod off some node.
   private var selectors: [LabelSelector] = []
 
   init(_ pod: PodView, obstacles: Set<FilterPlugin>, mayNeedDevices: Bool) {

@@ -15,41 +15,45 @@ public struct ScheduleResult: Sendable, Equatable {
   /// What filters and scores said of a node.
   public struct NodeStatus: Sendable, Equatable {
     public var node: String
-    /// Why not: one filter's reasons, which may name several resources; empty if the node would do.
+    /// The reasons of the filter that rejected the node, which may name several resources; empty if the node is
+    /// feasible.
     public var reasons: [String]
     /// 0...100 for each score, times its weight, summed; zero for nodes that were filtered.
     public var score: Int64
-    /// Whether the pod might fit if others went.
+    /// Whether the pod might fit if other pods were preempted.
     public var isResolvable = true
   }
 
   public var outcome: Outcome
-  /// Of every node, by name. With sampling only of rejected ones: all, from its start on, if no node would do.
+  /// The status of every node, sorted by name. With sampling, only rejected nodes are listed; if no node is feasible,
+  /// that is all nodes, beginning at the sampling's `start`.
   public var statuses: [NodeStatus]
-  /// The free volume at the chosen node for each claim that must find one, by their names.
+  /// For each claim that needs an existing volume, the free volume picked for the chosen node: volume names by claim
+  /// name.
   var volumes: [String: String] = [:]
   /// For a pod that fits nowhere, the filters whose answer would have to change.
   var obstacles: Set<FilterPlugin> = []
 
   /// Which nodes of a large cluster are looked at: `percentageOfNodesToScore`.
   ///
-  /// With more than a hundred nodes it is enough to find some that would do: half of them, and the larger the
-  /// cluster the smaller a part. Cycles begin where the last one ended, so that all nodes have their turn.
+  /// With more than 100 nodes, the search stops once it has found enough feasible nodes: half of all nodes, and a
+  /// smaller share in larger clusters. Cycles begin where the last one ended, so that all nodes have their turn.
   /// Source: Kubernetes, "Scheduler Performance Tuning".
   public struct NodeSampling: Sendable {
-    /// The place, in the order of names, of the node that is looked at first.
+    /// The index of the first node to examine, in name order.
     public var start: Int
 
     public init(start: Int) { self.start = start }
 
-    /// How many nodes that would do are enough.
+    /// The number of feasible nodes after which the search stops.
     static func wanted(of count: Int) -> Int {
       guard count > 100 else { return count }
       return max(count * max(50 - count / 125, 5) / 100, 100)
     }
   }
 
-  /// - Parameter sampling: nil looks at all nodes; else says where to begin, and where the next cycle should.
+  /// - Parameter sampling: nil examines all nodes. Otherwise it gives the first node to examine, and is updated for the
+  ///   next cycle.
   public static func decide(
     _ pod: PodView, _ snapshot: ClusterSnapshot, sampling: inout NodeSampling?
   ) -> ScheduleResult {
@@ -57,7 +61,7 @@ public struct ScheduleResult: Sendable, Equatable {
     if let obstacle: String = cycle.devices?.obstacle { return rejectedEverywhere(obstacle, snapshot) }
     if sampling != nil, let candidates: [Bool] = snapshot.candidates(for: cycle) {
       let result: ScheduleResult = decide(cycle, snapshot, among: candidates, sampling: &sampling)
-      // A failure's message counts the reasons of all nodes.
+      // On failure, search again without the candidates: the message must count the reasons of all nodes.
       if case .bind = result.outcome { return result }
     }
     return decide(cycle, snapshot, among: nil, sampling: &sampling)
@@ -69,7 +73,7 @@ public struct ScheduleResult: Sendable, Equatable {
     let order = snapshot.order
     let wanted = sampling == nil ? order.count : NodeSampling.wanted(of: order.count)
     var position = order.isEmpty ? 0 : (sampling?.start ?? 0) % order.count
-    // Places in `order`.
+    // The feasible nodes, as indexes into `order`.
     var feasible: [Int] = []
     feasible.reserveCapacity(wanted)
     var statuses: [NodeStatus] = []
@@ -93,7 +97,7 @@ public struct ScheduleResult: Sendable, Equatable {
     sampling?.start = position
     guard !feasible.isEmpty else {
       let text = cycle.volumes.obstacle.map { "0/\(statuses.count) nodes are available: \($0)." }
-      // Any filter may be what keeps a preemption from helping.
+      // If preemption is possible, any of the pod's filters may be the reason that it doesn't help.
       if snapshot.hasPods(below: cycle.pod.view.priority) { obstacles += cycle.podFilters }
       return ScheduleResult(
         outcome: .unschedulable(message: text ?? message(statuses)), statuses: statuses, obstacles: Set(obstacles))
@@ -128,7 +132,7 @@ public struct ScheduleResult: Sendable, Equatable {
     return decide(pod, snapshot, sampling: &all)
   }
 
-  /// What to say where no pods of lower priority would make room, in Kubernetes' words.
+  /// Kubernetes' message for the case that preempting lower-priority pods wouldn't make room.
   public var preemptionMessage: String {
     let hopeless = statuses.count { !$0.isResolvable }
     var parts: [String] = []

@@ -45,11 +45,11 @@ struct SchedulingCore {
   /// How often the nodes were searched for a pod.
   private(set) var searches: Int = 0
   var budgets: DisruptionBudgets = DisruptionBudgets()
-  /// The caller takes these, and queues them.
+  /// The pods to retry. The caller drains this list and queues them.
   var woken: [UnschedulablePods.Woken] = []
   /// Where the next decision begins to look.
   private var sampling: ScheduleResult.NodeSampling? = ScheduleResult.NodeSampling(start: 0)
-  /// By the controller's uid. Emptied by every change that a filter could see.
+  /// Cached failures, by the uid of the pod's controller. Cleared by every change that could affect a filter.
   private var failures: [String: Failure] = [:]
 
   // MARK: Changes
@@ -68,7 +68,7 @@ struct SchedulingCore {
     wakeAll(now: now)
   }
 
-  /// The node may have been the emptiest domain of a spread constraint.
+  /// Removes a node and wakes all waiting pods: the node may have been the emptiest domain of a spread constraint.
   mutating func remove(node name: String, now: MonotonicTime) {
     snapshot.remove(node: name)
     wakeAll(now: now)
@@ -146,7 +146,7 @@ struct SchedulingCore {
     reports: Bool, now: MonotonicTime
   ) -> Decision {
     (snapshot.storage, snapshot.devices) = (storage, devices)
-    // Otherwise the free volumes and the devices would be copied at their next change.
+    // Drop these references, or the free volumes and the devices would be copied on their next change.
     defer { (snapshot.storage, snapshot.devices) = (PodStorage(), nil) }
     let key: ObjectKey = ObjectKey(pod.object)
     let isNominated: Bool = snapshot.nominated[pod.uid] != nil || pod.object["status"].has("nominatedNodeName")
@@ -181,21 +181,21 @@ struct SchedulingCore {
     return .unschedulable(report)
   }
 
-  /// Finds room for a pod that fits nowhere, and keeps it for the pod; or says why none is made.
+  /// Tries preemption for an unschedulable pod and nominates a node for it, or reports why preemption doesn't help.
   private mutating func report(_ failure: inout Failure, of pod: PodView, now: MonotonicTime) -> Report {
     var (preemption, nominee): (Preemption?, String?) = (nil, nil)
     if failure.preemptionMessage == nil {
       let nodes: [String] = failure.result.statuses.compactMap { $0.isResolvable ? $0.node : nil }
       if let obstacle: String = Preemption.obstacle(for: pod, snapshot, among: nodes) {
         failure.preemptionMessage = "preemption: \(obstacle)"
-        // It may be waiting for room that it has made.
+        // Keep the nomination: the pod may be waiting for the victims of its earlier preemption to terminate.
         nominee = pod.neverPreempts ? nil : pod.object["status"]["nominatedNodeName"].string
       } else {
         preemption = Preemption.decide(pod, snapshot, among: nodes, budgets: budgets)
         nominee = preemption?.node
         if preemption == nil { failure.preemptionMessage = failure.result.preemptionMessage }
       }
-      // Where no room can be made any more, none is kept from others either.
+      // If preemption no longer helps, `nominee` is nil, which frees the reserved room for other pods.
       nominate(pod, for: nominee, now: now)
     }
     var message: String = failure.message

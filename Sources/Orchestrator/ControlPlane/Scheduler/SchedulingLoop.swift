@@ -5,14 +5,14 @@ import Logging
 import Primitives
 import Synchronization
 
-/// One term of leadership.
+/// Runs the scheduler for one term of leadership.
 final class SchedulingLoop: Sendable {
   private struct State {
     var durations: SchedulerMetrics.Durations = SchedulerMetrics.Durations()
     var core: SchedulingCore = SchedulingCore()
-    /// Pods that somebody holds back.
+    /// Pods that scheduling gates hold back.
     var gated: Set<ObjectKey> = []
-    /// Pods whose cached version was sent a `nominatedNodeName`.
+    /// Pods for which `nominatedNodeName` was already patched since their last change in the cache.
     var announced: Set<ObjectKey> = []
     /// The pod whose failure is being written. Its binding must not overtake that write.
     var reporting: ObjectKey?
@@ -31,10 +31,11 @@ final class SchedulingLoop: Sendable {
   /// Pods that have been decided and whose binding is to be written.
   private let bindings = WorkQueue<ObjectKey>(firstRetry: .milliseconds(100), lastRetry: .seconds(10))
   private let queue: WorkQueue<ObjectKey>
-  /// Pods that fit nowhere. Their preemptions and writes take turns here, so that they hold up no pod that fits.
+  /// Unschedulable pods. Their preemptions and status writes run one at a time from this queue, so that they don't
+  /// delay pods that fit.
   private let failures: WorkQueue<ObjectKey>
 
-  /// How often pods that fit nowhere are tried again without a cause.
+  /// How often unschedulable pods are retried even if nothing has changed.
   private static let retryInterval = Duration.seconds(30)
 
   enum Limits {
@@ -55,7 +56,7 @@ final class SchedulingLoop: Sendable {
     let interner = ValueInterner()
     let pods = Informer(.pods, client: client, log: log) { CachedPod.trim($0, interner: interner) }
     self.pods = pods
-    // What matters most goes first.
+    // Pods with a higher priority are dequeued first.
     let priority: @Sendable (ObjectKey) -> Int64 = { pods.get($0).map { PodView($0).priority } ?? 0 }
     queue = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10), priority: priority)
     failures = WorkQueue(firstRetry: .milliseconds(100), lastRetry: .seconds(10), priority: priority)
@@ -155,13 +156,14 @@ final class SchedulingLoop: Sendable {
         state.core.set(bound: pod, now: .now)
       }
     } else if pod.schedulerName == PodScheduler.name, !pod.isBeingDeleted {
-      // The previous leader was about to bind it there.
+      // Restore the nomination: the previous leader was about to bind the pod to that node.
       if case .added = change, let nominee: String = pod.object["status"]["nominatedNodeName"].string,
         client.servedVersion.has(.nominatedNodeNameForExpectation)
       {
         update { $0.core.nominate(pod, for: nominee, now: .now) }
       }
-      // One that fits nowhere waits for others to change: of its status, only the names of its claims can help.
+      // Don't requeue an unschedulable pod for a change of its own status. Only new ResourceClaim names in the status
+      // can help it.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"],
         PodView(old).resourceClaims == pod.resourceClaims,
         PodView(old).labels == pod.labels, state.withLock({ $0.core.unschedulable.contains(key) })
@@ -187,7 +189,8 @@ final class SchedulingLoop: Sendable {
     let decision: SchedulingCore.Decision? = update { state in
       // Decided already; the binding is on its way.
       if state.core.snapshot.place(of: pod.uid) != nil { return nil }
-      // A pod that went meanwhile would keep its room for ever. If it goes from here on, its handler waits for this lock.
+      // Check again under the lock: a pod that was deleted meanwhile would keep its room forever. If it is deleted from
+      // here on, its event handler waits for this lock.
       guard let current = pods.get(key).map(PodView.init), current.uid == pod.uid, !current.isFinished else {
         return nil
       }
@@ -239,7 +242,7 @@ final class SchedulingLoop: Sendable {
         return bindings.add(key, after: Limits.volumeInterval)
       }
       if progress != .ready {
-        // Its node left before the volumes were there, or can't have them; or nobody makes them.
+        // The node was removed before the volumes were ready, the node can't use them, or provisioning timed out.
         unassume(pod)
         if progress == .timedOut { await report(pod, .volumeBinding, "binding volumes: context deadline exceeded") }
         return queue.retry(key)
@@ -298,14 +301,15 @@ final class SchedulingLoop: Sendable {
       pod.object["status"]["nominatedNodeName"].string != node,
       state.withLock({ $0.announced.insert(ObjectKey(pod.object)).inserted })
     else { return }
-    // The version keeps a late write from a pod that is bound by then. The binding doesn't depend on this hint.
+    // The resourceVersion keeps a late patch from changing a pod that is already bound. Errors are ignored, because the
+    // binding doesn't depend on this hint.
     let patch: Value = [
       "metadata": ["resourceVersion": Value(pod.resourceVersion)], "status": ["nominatedNodeName": Value(node)],
     ]
     _ = try? await client.patch(.pods, namespace: pod.namespace, name: pod.name, .merge, patch, subresource: "status")
   }
 
-  /// Says on a pod, in Kubernetes' words, why a step before its binding failed.
+  /// Reports a failed PreBind step in an event and in the pod's condition, with Kubernetes' message.
   private func report(_ pod: PodView, _ plugin: FilterPlugin, _ cause: String) async {
     let text: String = "running PreBind plugin \"\(plugin.rawValue)\": \(cause)"
     events.record(pod.object, .warning, reason: "FailedScheduling", message: text)
@@ -315,7 +319,7 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Preemption
 
-  /// Ends the victims. The pod is tried again as each of them goes.
+  /// Evicts the victims. The pod is retried as each of them is removed.
   private func evict(_ preemption: Preemption, for pod: PodView) async throws {
     SchedulerMetrics.preempted(preemption.victims.count)
     for victim in preemption.victims {

@@ -5,11 +5,11 @@ import KubeAPI
 /// Most victims matter only on their own node, so a trial changes a copy of that node. The cycle is computed again
 /// only for a victim that the pod's affinity or spread counts, or that has its ReadWriteOncePod claim.
 struct VictimSearch {
-  /// With every pod in its place.
+  /// The cycle's state with no victims removed.
   private let original: CycleState
   private let countedClasses: Set<EquivalenceClasses.ID>
   private let filters: [FilterPlugin]
-  /// Lacks the counted victims during a trial.
+  /// During a trial, the victims for which `isCounted` is true are removed from this snapshot.
   private var snapshot: ClusterSnapshot
 
   init(for pod: PodView, _ snapshot: ClusterSnapshot) {

@@ -6,20 +6,20 @@ import Synchronization
 
 /// Gets a pod its volumes once it has a node, and before it is bound: the PreBind step of `VolumeBinding`.
 final class VolumeBinder: Sendable {
-  /// How far a pod's volumes are.
+  /// The state of binding a pod's volumes.
   enum Progress { case ready, underWay, timedOut, impossible }
 
   private struct State {
-    /// By the pod's uid: the free volume for each of its claims, by their names, and when that was decided.
+    /// By pod uid: the free volume picked for each claim (volume names by claim name), and the time of that decision.
     var assumed: [String: (volumes: [String: String], at: MonotonicTime)] = [:]
-    /// The claims that were given a node to have their volumes made there, by uid, with the revision of that.
+    /// The claims that were annotated with a selected node for provisioning: the revision of that write, by claim uid.
     var sent: [String: Int64] = [:]
     var free: FreeVolumes = FreeVolumes()
   }
 
   /// Volumes by their claim's key; other kinds by `StorageCatalog.group`.
   private static let byGroup: String = "group"
-  /// The caller runs them.
+  /// The informers, which the caller must run.
   let informers: [Informer]
   private let catalog: StorageCatalog
   private let client: APIClient
@@ -90,10 +90,10 @@ final class VolumeBinder: Sendable {
   /// The pod is bound, or gone.
   func forget(_ pod: PodView) { state.withLock { $0.assumed[pod.uid] = nil } }
 
-  /// Gives a pod's claims the volumes that were found for them, and says on the others where theirs are to be made.
-  /// The caller asks again while that is under way.
+  /// Binds a pod's claims to the volumes that were picked for them, and sets the selected node on the other claims so
+  /// that their volumes are provisioned. The caller calls again while the result is `underWay`.
   ///
-  /// - Parameter object: the node, unless it is gone.
+  /// - Parameter object: the Node; nil if it is gone.
   func bind(for pod: PodView, on node: String, _ object: @autoclosure () -> Value?) async throws -> Progress {
     let assumed = state.withLock { $0.assumed[pod.uid] }
     var isReady = true
@@ -125,7 +125,8 @@ final class VolumeBinder: Sendable {
     return assumed.map { .now - $0.at > timeout } == true ? .timedOut : .underWay
   }
 
-  /// A binding can't be undone, and a claim that was recreated unseen would never get a volume on the pod's node.
+  /// Checks with the API server that the cached claims still exist. A pod's binding can't be undone, and a claim that
+  /// was recreated without the cache showing it would never get a volume on the pod's node.
   private func stillExist(_ cached: [VolumeClaimView]) async throws -> Bool {
     for claim in cached {
       let current: Value? = try await client.find(.volumeClaims, namespace: claim.namespace, name: claim.name)
@@ -142,14 +143,15 @@ final class VolumeBinder: Sendable {
       volume.claim.isNull || claim.isNamed(by: volume.claim)
     else { return false }
     if volume.claim["uid"].string == claim.uid { return true }
-    // Only as it is known here: somebody else may have taken it.
+    // Patch only the cached version of the volume, because another claim may have taken it since.
     var metadata: Value = ["resourceVersion": Value(volume.resourceVersion)]
     if volume.claim.isNull { metadata["annotations"] = ["pv.kubernetes.io/bound-by-controller": "yes"] }
     try await client.patch(.volumes, name: name, .merge, ["metadata": metadata, "spec": ["claimRef": claim.reference]])
     return true
   }
 
-  /// - Returns: false where the provisioner has taken the node off the claim again: it can't make a volume there.
+  /// - Returns: false if the provisioner removed the selected node from the claim, which means that it can't create a
+  ///   volume there.
   private func provision(_ claim: VolumeClaimView, on node: String) async throws -> Bool {
     if claim.selectedNode == node { return true }
     if let sent = state.withLock({ $0.sent[claim.uid] }), Int64(claim.resourceVersion) ?? 0 >= sent {

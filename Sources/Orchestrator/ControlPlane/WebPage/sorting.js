@@ -1,4 +1,4 @@
-// The order of a table's rows. In an address it is `sort=Age`, or `sort=-Age` for descending order.
+// The order of a table's rows. In the URL it is `sort=Age`, or `sort=-Age` for descending order.
 
 import { quantity } from './format.js';
 

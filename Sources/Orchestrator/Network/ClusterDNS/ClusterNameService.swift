@@ -5,10 +5,11 @@ import NIOPosix
 import Primitives
 
 /// A ``NameServer`` with the caches that it answers from. The node agent has one, and `martlet dns` another on the same
-/// address, so that pods get answers while either is away.
+/// address, so that pods get answers while either process is down.
 ///
-/// It opens its port only once the caches are full: an empty one would deny names that exist, and clients believe that.
-/// From then on it needs no API server. Where it may not watch EndpointSlices it does with ``FetchedEndpoints``.
+/// It opens its port only once the caches have synced: with an empty cache it would deny names that exist, and clients
+/// would believe that. From then on it needs no API server. Without permission to watch EndpointSlices, it falls back
+/// to ``FetchedEndpoints``.
 public final class ClusterNameService: Sendable {
   private static let byService = "service"
   private static let byAddress: String = "address"
@@ -49,7 +50,8 @@ public final class ClusterNameService: Sendable {
   private static func indexAddresses(_ services: Informer, _ slices: Informer) {
     services.addIndex(byAddress) { ServiceView($0).addresses.compactMap { IPAddress($0)?.description } }
     slices.addIndex(byAddress) { slice in
-      // Most slices are the controller's, which labels those of headless services.
+      // Index only the slices that may belong to a headless Service. Most slices come from the EndpointSlice
+      // controller, which labels the slices of headless Services.
       let labels: Value = slice["metadata"]["labels"]
       guard
         labels.has("service.kubernetes.io/headless")
@@ -78,12 +80,13 @@ public final class ClusterNameService: Sendable {
     sink.finish()
   }
 
-  /// The same for the gateway of a Node's pod CIDR. An agent with `--pod-cidr` writes that there.
+  /// Serves at the gateway address of a Node's pod CIDR. An agent started with `--pod-cidr` writes that CIDR to its
+  /// Node.
   public func run(nodeName: String, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
     let (addresses, sink) = AsyncStream.makeStream(of: IPAddress.self, bufferingPolicy: .bufferingNewest(1))
     let nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(nodeName)", log: logger)
     nodes.addHandler { change in
-      // The pods of a node that was deleted still ask where they did.
+      // Keep serving if the Node is deleted, because its pods still query the same address.
       if let block = CIDR.assigned(to: change.object), block.size > 2 { sink.yield(block[1]) }
     }
     logger.info("waiting for the pod CIDR of node {node}", metadata: ["node": "\(nodeName)"])

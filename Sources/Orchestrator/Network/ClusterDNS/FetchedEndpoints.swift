@@ -11,15 +11,15 @@ final class FetchedEndpoints: Sendable {
     /// How long an answer is used before the API server is asked again.
     static let freshness: Duration = .seconds(2)
     static let patience: Duration = .seconds(2)
-    /// Services that are remembered. The one that was fetched longest ago makes room.
+    /// The maximum number of cached Services. The least recently fetched one is evicted.
     static let services = 1_024
   }
 
   private struct Entry {
-    /// The last that was found, which counts while no API server answers.
+    /// The last successful result, which is still used while no API server responds.
     var slices: [Value]?
     var fetchedAt: ContinuousClock.Instant
-    /// All who ask meanwhile wait for this one request.
+    /// The latest fetch. Concurrent callers all wait for this one request.
     var request: Task<Void, Never>
   }
 

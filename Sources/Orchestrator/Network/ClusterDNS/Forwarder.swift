@@ -15,7 +15,7 @@ final class Forwarder: Sendable {
   private typealias Datagram = AddressedEnvelope<ByteBuffer>
 
   private let resolver: NodeResolver
-  /// Of the servers in `resolv.conf`, which has no ports.
+  /// The port of the servers in `resolv.conf`, which can't specify ports.
   private let port: Int
   private let group: any EventLoopGroup
   private let logger: Logger
@@ -39,7 +39,7 @@ final class Forwarder: Sendable {
     let servers = servers(for: name)
     let plan = health.withLock { $0.plan(servers, now: now) }
     for server in plan.probes { Task { await exchange(DomainNameQuery.question("", .zone), with: server) } }
-    // A pod that chose the id could forge the response, and so poison the cache for all others.
+    // Use a random query id. A pod that chose the id could forge the response and poison the cache for all other pods.
     let own: [UInt8] = [.random(in: 0...255), .random(in: 0...255)] + query.dropFirst(2)
     for server in plan.order {
       guard var response = await exchange(own, with: server) else { continue }
@@ -97,7 +97,8 @@ final class Forwarder: Sendable {
 
   private func ask(_ server: SocketAddress, _ message: [UInt8]) async throws -> [UInt8]? {
     let channel = try await DatagramBootstrap(group: group)
-      // The client has said how much it takes. NIO's own buffer would cut that off at 2 KiB.
+      // The client's query states the largest response that it accepts. NIO's default buffer would truncate the
+      // response at 2 KiB.
       .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: NameServer.Limits.message))
       .connect(to: server) { channel in
         channel.eventLoop.makeCompletedFuture {
@@ -115,7 +116,7 @@ final class Forwarder: Sendable {
           remoteAddress: server,
           data: ByteBuffer(bytes: message)))
       for try await answer in answers {
-        // Another number is an answer to another question.
+        // Ignore a response with a different id: it answers another query.
         let bytes = Array(answer.data.readableBytesView)
         if bytes.prefix(2) == message.prefix(2) { return bytes }
       }

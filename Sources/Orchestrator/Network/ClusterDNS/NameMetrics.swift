@@ -3,7 +3,7 @@ import KubeClient
 import Prometheus
 import Synchronization
 
-/// What this process's name server has answered, under CoreDNS's names.
+/// The metrics of this process's DNS server, under CoreDNS's metric names.
 ///
 /// The kernel spreads a node's queries over the agent and `martlet dns`. So that one scrape has them all, the agent's page
 /// includes the other's samples, which differ by the label `server`.
@@ -60,7 +60,7 @@ public enum NameMetrics {
     response.dropFirst(3).first.flatMap { codes.dropFirst(Int($0 & 0x0F)).first } ?? "other"
   }
 
-  /// - Parameter other: what this function has written in the node's other process.
+  /// - Parameter other: the output of this function in the node's other DNS process.
   public static func write(to page: inout PrometheusText, server: String, merging other: String = "") {
     let state = state.withLock { $0 }
     let transports = state.transports.sorted { $0.key < $1.key }

@@ -6,9 +6,9 @@ import NIOPosix
 
 /// How a new `martlet dns` replaces the one that runs, without a moment in which neither answers.
 ///
-/// The one that serves listens on a Unix socket. When the new one serves too, it puts its own socket at that path and
-/// sends `leave` to the old one. A process that finds another's socket at the path leaves as well: so of two that start
-/// at once one stays, and none is forgotten if its successor dies before it has spoken.
+/// The serving process listens on a Unix socket. Once the new process serves too, it puts its own socket at that path
+/// and sends `leave` to the old one. A process also exits if it finds another process's socket at the path. So if two
+/// start at once only one stays, and an old process doesn't linger if its successor dies before sending `leave`.
 public struct NameServerHandover: Sendable {
   private static let word = Array("leave\n".utf8)
   /// How often the path is looked at.
@@ -29,7 +29,7 @@ public struct NameServerHandover: Sendable {
     guard Disk.type(path) ?? S_IFSOCK == S_IFSOCK else { throw SystemError("replace", path, number: ENOTSOCK) }
   }
 
-  /// Tells the predecessor to leave, if there is one. Returns when a successor has come, or the task is cancelled.
+  /// Sends `leave` to the predecessor, if there is one. Returns when a successor has come, or the task is cancelled.
   public func takeOver() async throws {
     let (listener, inode) = try claim()
     let (requests, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -64,7 +64,7 @@ public struct NameServerHandover: Sendable {
     return (listener.release(), inode)
   }
 
-  /// Who only connects, to see whether this process lives, doesn't end it.
+  /// Waits for `leave`. A client that only connects, as a liveness check, doesn't stop this process.
   private final class Handler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

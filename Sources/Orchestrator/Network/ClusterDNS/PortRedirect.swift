@@ -2,7 +2,7 @@ import Logging
 import Netfilter
 import Primitives
 
-/// Leads port 53 of the pods' gateway to the port on which cluster DNS listens.
+/// Redirects port 53 of the pods' gateway to the port on which cluster DNS listens.
 ///
 /// dnsmasq, Pi-hole and others bind port 53 of every address. If cluster DNS had a socket there, whichever starts
 /// second would fail. So it listens on another port, and nftables rewrites the port in each packet:
@@ -14,31 +14,32 @@ import Primitives
 public struct PortRedirect: Sendable {
   public static let table: String = "inet martlet-dns"
   static let port: Int = 10_253
-  /// The kernel reports a removed table at once. An emptied one is found by looking.
+  /// The polling interval. The kernel reports a deleted table immediately, but a flushed table is only found by
+  /// polling.
   private static let checkInterval: Duration = .seconds(10)
 
   let address: IPAddress
 
   init(_ address: IPAddress) { self.address = address }
 
-  /// Servers that still run put their rules back.
+  /// Deletes the nftables table. DNS servers that are still running restore their rules.
   static func removeAll() async throws { try await NftCommand.run(NftCommand.removal(of: table)) }
 
   func install() async throws {
     let (family, port) = (address.isV6 ? "ip6" : "ip", Self.port)
     var script = "add table \(Self.table)\n"
     func chain(_ type: String, _ hook: String, _ priority: Int, rule: (_ transport: String) -> String) {
-      // A machine may have several nodes.
+      // The chain's name includes the address, because a machine may run several nodes.
       let name = "\(Self.table) \(type)-\(hook)-\(address.description.replacing(":", with: "."))"
       script += "add chain \(name) { type \(type) hook \(hook) priority \(priority) ; }\nflush chain \(name)\n"
       for transport in ["udp", "tcp"] { script += "add rule \(name) \(family) \(rule(transport))\n" }
     }
     chain("filter", "input", 1_000) { "daddr \(address) \($0) dport 53 \($0) dport set \(port)" }
-    // `SharedPort.withdraw` sends from the port to itself.
+    // Don't rewrite packets from the port to itself, which `SharedPort.withdraw` sends.
     chain("filter", "output", -1_000) {
       "saddr \(address) \($0) sport \(port) \($0) dport != \(port) \($0) sport set 53"
     }
-    // The first translation wins. This one changes nothing, and comes before a port 53 that Docker publishes.
+    // The first NAT rule that matches wins. This no-op DNAT runs before Docker's rule for a published port 53.
     for hook in ["prerouting", "output"] {
       chain("nat", hook, -102) { "daddr \(address) \($0) dport 53 dnat \(family) to \(address)" }
     }

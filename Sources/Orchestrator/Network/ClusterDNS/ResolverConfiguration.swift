@@ -2,7 +2,7 @@ import KubeAPI
 import KubeClient
 import Primitives
 
-/// A resolv.conf: whom to ask for names, and what to try behind short ones.
+/// A resolv.conf: name servers, search domains and options.
 public struct ResolverConfiguration: Equatable {
   public var servers: [String] = []
   public var searches: [String] = []
@@ -28,11 +28,11 @@ public struct ResolverConfiguration: Equatable {
       isBuiltIn = given == nil
     }
 
-    /// Whom new pods ask for the cluster's names.
+    /// The address of the cluster DNS server for new pods.
     public var serverOfPods: String { replacement ?? server }
 
-    /// The Service `kube-dns` replaces the built-in server once it selects pods. Whether those are ready doesn't count,
-    /// or a pod's names would depend on the order of starts after a reboot.
+    /// The Service `kube-dns` replaces the built-in server once it selects pods. Their readiness is ignored, or a pod's
+    /// DNS server would depend on the order in which pods start after a reboot.
     public func following(_ services: [Value]) -> Cluster {
       let key = ObjectKey(namespace: "kube-system", name: "kube-dns")
       guard isBuiltIn, let spec = services.first(where: { ObjectKey($0) == key })?["spec"], !spec["selector"].isEmpty,
@@ -59,8 +59,8 @@ public struct ResolverConfiguration: Equatable {
     }
   }
 
-  /// The text of the node's own. Where that names only the machine itself, as systemd-resolved has it, those that it
-  /// asks are meant: a pod's loopback is another.
+  /// The text of the node's resolv.conf. If that lists only loopback servers, as with systemd-resolved, this returns
+  /// systemd-resolved's file of upstream servers instead, because a pod has its own loopback.
   static func ofNode(read: (_ path: String) -> String?) -> String {
     let own = read("/etc/resolv.conf") ?? ""
     guard ResolverConfiguration(own).servers.allSatisfy(isLoopback) else { return own }
@@ -77,17 +77,17 @@ public struct ResolverConfiguration: Equatable {
 
   private static func isLoopback(_ server: String) -> Bool { server.hasPrefix("127.") || server == "::1" }
 
-  /// What a pod asks. Source: Kubernetes, "DNS for Services and Pods".
+  /// The resolv.conf of a pod. Source: Kubernetes, "DNS for Services and Pods".
   ///
   /// - Parameters:
-  ///   - node: the node's own, which is also the pod's where its policy is `Default`.
-  ///   - cluster: nil where the node has no name server for its pods.
+  ///   - node: the node's configuration, which a pod with the DNS policy `Default` inherits.
+  ///   - cluster: nil if the node has no DNS server for its pods.
   public static func ofPod(
     _ spec: Value, namespace: String, node: ResolverConfiguration, cluster: Cluster?
   ) -> ResolverConfiguration {
     var result = node
     var policy = spec["dnsPolicy"].string ?? "ClusterFirst"
-    // On the node's network the cluster's names must be asked for.
+    // A `hostNetwork` pod gets cluster DNS only if it asks for it with `ClusterFirstWithHostNet`.
     if policy == "ClusterFirst", spec["hostNetwork"] == true { policy = "Default" }
     switch policy {
     case "None": result = ResolverConfiguration()

@@ -2,9 +2,10 @@ import Glibc
 import Linux
 import NIOCore
 
-/// Sockets on a port that several processes serve at once. The kernel spreads the clients over those that are there.
+/// Sockets on a port that several processes serve at once. The kernel spreads the clients over the sockets that are
+/// currently bound.
 enum SharedPort {
-  /// Binds a socket, also to an address that the machine hasn't got yet: the agent makes the bridge when it likes.
+  /// Binds a socket, even to an address that the machine doesn't have yet: the agent may create the bridge later.
   static func bind(_ place: SocketAddress, isStream: Bool) throws -> Descriptor {
     let type = (isStream ? SOCK_STREAM : SOCK_DGRAM).rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
     let number = socket(place.protocol.rawValue, Int32(type), 0)
@@ -30,13 +31,13 @@ enum SharedPort {
     return place.withSockAddr { Glibc.bind(probe, $0, socklen_t($1)) == 0 || errno != EADDRINUSE }
   }
 
-  /// Lets the other processes have all further datagrams. To close the socket would do that too, but drop those that
-  /// wait in it.
+  /// Diverts all further datagrams to the other processes. Closing the socket would do that too, but would drop its
+  /// queued datagrams.
   ///
   /// A connected socket gets only its peer's datagrams, keeps its queue, and can still send to anybody. So this one is
   /// connected to its own address. Then it sends itself a datagram, which marks the end of the queue.
   ///
-  /// - Returns: false where the machine hasn't got the address, so that nothing can wait.
+  /// - Returns: false if the machine doesn't have the address, in which case no datagram can be queued.
   static func withdraw(_ socket: Int32, from place: SocketAddress) -> Bool {
     var mark: UInt8 = 0
     return place.withSockAddr { connect(socket, $0, socklen_t($1)) } == 0 && send(socket, &mark, 1, 0) == 1

@@ -5,19 +5,20 @@ import Logging
 import ReverseProxy
 import Synchronization
 
-/// Keeps the proxy's certificates what the Secrets of Ingresses say, over three connections for any number of Secrets.
+/// Keeps the proxy's certificates in sync with the Secrets of Ingresses, using three connections for any number of
+/// Secrets.
 ///
 /// One list and one watch (`TLSSecret.selector`) bring the Secrets that Ingresses name. The watch has no event for an
-/// existing Secret that an Ingress begins to name, so that one is read by its name. To keep one order between the two,
-/// an event only queues such a read, too. The list's content counts only at the start, where it spares a request for
-/// each Secret.
+/// existing Secret that an Ingress begins to name, so such a Secret is read by name. To keep watch events and reads in
+/// one order, an event also just queues a read. The list's content is used only at startup, where it saves a request
+/// per Secret.
 ///
 /// An API server that refuses the list (an earlier release, or kube-apiserver without a role for it) is polled.
 final class CertificateWatcher: Sendable {
   enum Limits {
     /// Reads under way, each on a connection.
     static let readers: Int = 2
-    /// Between the reads of one round of polling.
+    /// The delay between two reads in one round of polling.
     static let pollingPace: Duration = .milliseconds(20)
   }
 
@@ -25,7 +26,7 @@ final class CertificateWatcher: Sendable {
 
   private struct State {
     var certificates: Certificates = Certificates()
-    /// Until all Secrets of the first Ingresses are read.
+    /// True until all Secrets of the initial Ingresses are read.
     var isStarting: Bool = true
     var hasLoggedPolling: Bool = false
   }
@@ -48,7 +49,7 @@ final class CertificateWatcher: Sendable {
     var quiet = log
     quiet.logLevel = max(log.logLevel, .error)
     secrets = Informer(.secrets, client: client, labelSelector: TLSSecret.selector, log: quiet) { secret in
-      // Another API server sends all Secrets.
+      // Other API servers send all Secrets, so keep only the metadata of a Secret that has no key pair.
       if TLSSecret.hasKeyPair(secret) { return secret }
       return ["metadata": secret["metadata"]]
     }
@@ -61,7 +62,8 @@ final class CertificateWatcher: Sendable {
   func update(_ ingresses: [(key: ObjectKey, ingress: IngressView?)]) {
     var named: Set<ObjectKey> = []
     change { for (key, ingress) in ingresses { named.formUnion($0.update(key, to: ingress)) } }
-    // Known ones too: the Ingress may have named another for a moment, in which the watch left this one out.
+    // Reread known Secrets too. The Ingress may briefly have named another Secret, and during that time the watch would
+    // have skipped changes to this one.
     for key in named { queue.add(key) }
   }
 
@@ -103,7 +105,7 @@ final class CertificateWatcher: Sendable {
     for key in state.withLock({ Array($0.certificates.named) }) where secrets.get(key) == nil { queue.add(key) }
   }
 
-  /// One round. The informer tries again within ten seconds, and its next failure starts the next round.
+  /// Runs one round of polling. The informer retries within ten seconds, and its next failure starts the next round.
   private func poll(after refusal: StatusError) {
     let (named, isLogged) = state.withLock { state in
       defer { state.hasLoggedPolling = true }

@@ -16,12 +16,12 @@ struct Age: Comparable {
   static func < (left: Age, right: Age) -> Bool { (left.created, left.key) < (right.created, right.key) }
 }
 
-/// What Ingresses compete for, such as routes, and who comes first for each.
+/// Tracks the things that Ingresses compete for, such as routes, and the order of precedence for each.
 struct Claims<Subject: Hashable, Content> {
   struct Claim {
     let subject: Subject
     let value: Content
-    /// A lower tier comes before an older Ingress.
+    /// A claim in a lower tier wins, even over the claim of an older Ingress.
     var tier: Int = 0
   }
 

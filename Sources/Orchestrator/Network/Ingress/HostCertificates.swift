@@ -3,10 +3,10 @@ import KubeClient
 
 /// Decides which certificate each host gets, from the Secrets that Ingresses name. Pure.
 ///
-/// A host gets the certificate of the oldest Ingress that has a usable one. A change costs as much as the changed
-/// Ingress or Secret has hosts.
+/// A host gets the certificate of the oldest Ingress that has a usable one. The cost of a change is proportional to the
+/// number of hosts of the changed Ingress or Secret.
 struct HostCertificates<Certificate> {
-  /// What reading a Secret gave.
+  /// The result of reading a Secret.
   enum Reading {
     case valid(Certificate, version: String)
     /// The last valid certificate stays: a broken update must not take a site down.
@@ -15,7 +15,7 @@ struct HostCertificates<Certificate> {
   }
 
   private struct Secret {
-    /// How many claims each host has on it; never empty.
+    /// For each host, the number of claims that refer to this Secret; never empty.
     var hosts: [String: Int] = [:]
     /// The resource version that was read last.
     var version: String?

@@ -14,14 +14,14 @@ import X509
 
 /// Serves the cluster's Ingresses on one node.
 ///
-/// It loads all routes and certificates before it opens a port or takes one over, so no client is told 404 for a site
+/// It loads all routes and certificates before it opens a port or takes one over, so no client gets a 404 for a site
 /// that exists. It ends when a successor has taken the ports and the clients have followed, or when it is cancelled.
 public struct IngressServer: Sendable {
   /// How Ingresses are read.
   public struct Options: Sendable {
-    /// For hosts with TLS whose Ingress doesn't say.
+    /// Whether hosts with TLS redirect to HTTPS, unless their Ingress configures that itself.
     let redirectsToHTTPS: Bool
-    /// For Services in an `auth-url`.
+    /// The cluster's DNS domain, used to recognize Service names in an `auth-url`.
     let clusterDomain: String
 
     public init(redirectsToHTTPS: Bool, clusterDomain: String) {
@@ -39,7 +39,8 @@ public struct IngressServer: Sendable {
 
   /// Between attempts to open a port that is taken.
   private static let retryInterval = Duration.seconds(2)
-  /// Between records of the ports. A Node that is deleted and registers again has lost the record.
+  /// The interval at which the ports are recorded on the Node again. A Node that is deleted and registers again has
+  /// lost the record.
   private static let recordInterval: Duration = .seconds(600)
 
   private let proxy: ProxyServer
@@ -70,7 +71,7 @@ public struct IngressServer: Sendable {
     let (events, sink) = AsyncStream.makeStream(of: Event.self)
     log.info("loading the routes from the API server")
     await withDiscardingTaskGroup { group in
-      // Also while draining: the requests that still come must find endpoints that live.
+      // The watcher keeps running while the proxy drains, so that the remaining requests go to live endpoints.
       group.addTask { await watcher.run(proxy) { sink.yield(.loaded(needsPorts: $0)) } }
       group.addTask { await followLostNodes() }
       let isHandedOver = await serve(events, sink, report)
@@ -78,7 +79,7 @@ public struct IngressServer: Sendable {
         log.info("a new process took over the ports; draining client connections")
         await proxy.drain()
       }
-      // A task of its own: this one may be cancelled.
+      // Stop the proxy in a new task, because the current task may be cancelled.
       await Task { await proxy.stop() }.value
       group.cancelAll()
     }
@@ -180,7 +181,7 @@ public struct IngressServer: Sendable {
     }
   }
 
-  /// Signed by a key of this process that is thrown away: it encrypts, and no client trusts it.
+  /// A certificate signed by a throwaway CA. It provides encryption, but no client trusts it.
   private static func defaultCertificate() throws -> (chain: [NIOSSLCertificate], key: NIOSSLPrivateKey) {
     let (name, now, validity) = ("Martlet default certificate", Date(), TimeInterval(10 * 365 * 86_400))
     let authority = try CertificateAuthority(commonName: "Martlet Ingress", now: now, validity: validity)

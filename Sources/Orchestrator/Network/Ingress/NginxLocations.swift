@@ -6,10 +6,11 @@ import ReverseProxy
 /// The rules of a host as ingress-nginx reads them, for hosts that have an Ingress written for it. Pure.
 ///
 /// Its reading differs from Kubernetes', and manifests rely on that for protection. `ImplementationSpecific` means
-/// `Prefix`. And once a rule of the host uses regular expressions, all paths are expressions without an end: a protected
-/// `/admin` also covers `/ADMIN.php`, even if it is `Exact`. Source: ingress-nginx, "Ingress Path Matching".
+/// `Prefix`. And once a rule of the host uses regular expressions, all paths are regular expressions with no end
+/// anchor: a protected `/admin` also covers `/ADMIN.php`, even if it is `Exact`. Source: ingress-nginx, "Ingress Path
+/// Matching".
 ///
-/// A host's rules depend on each other, so a change makes all locations of its hosts again.
+/// A host's rules depend on each other, so a change rebuilds all locations of the affected hosts.
 struct NginxLocations {
   /// One path of an Ingress, in each form that it may take.
   struct Rule {
@@ -17,14 +18,15 @@ struct NginxLocations {
     fileprivate let path: String
     fileprivate let isExact: Bool
     fileprivate let target: RouteChange.Target
-    /// On a host without regular expressions; nil if no request can have the path.
+    /// The route for a host without regular expressions; nil if no request can have the path.
     fileprivate let literal: Route?
-    /// On a host with them: the path as written.
+    /// The route for a host with regular expressions: the path as written.
     fileprivate let written: Route?
-    /// There, a prefix that doesn't use them itself has a second location, with a final slash.
+    /// On a host with regular expressions, a prefix rule that doesn't enable them itself gets this second location,
+    /// with a trailing slash.
     fileprivate private(set) var below: Entry?
 
-    /// - Parameter target: with the pattern of the path's own route, if it has one.
+    /// - Parameter target: the rule's target, with the pattern of the path's own route if it has one.
     init(_ rule: IngressView.Path, target: RouteChange.Target) {
       let (path, isExact) = (rule.path.isEmpty ? "/" : rule.path, rule.type == "Exact")
       let literal = Route(host: rule.host, path: rule.pathWithoutGlob, match: isExact ? .exact : .segments)
@@ -47,12 +49,12 @@ struct NginxLocations {
     }
   }
 
-  /// What one Ingress adds.
+  /// The contribution of one Ingress to the locations of its hosts.
   struct Share {
     var rules: [Rule] = []
     /// Its hosts, if it was written for ingress-nginx.
     var hosts: Set<String> = []
-    /// Takes `/` on these hosts, whichever rule has that path.
+    /// The `app-root` redirect, which takes `/` on these hosts even if a rule has that path.
     var appRoot: RouteChange.Target?
   }
 
@@ -90,7 +92,7 @@ struct NginxLocations {
     return entries.map { RouteChange.Location($0.route, $0.target) }
   }
 
-  /// - Parameter rules: the oldest first, which the sorting keeps among equals.
+  /// - Parameter rules: ordered oldest first. The sort is stable, so the oldest wins a tie.
   private static func asLiterals(_ rules: [Rule]) -> [Entry] {
     let entries: [Entry] = rules.compactMap { rule in rule.literal.map { ($0, rule.target) } }
     return entries.sorted { ($1.route.path.count, $0.route.match) < ($0.route.path.count, $1.route.match) }
@@ -102,12 +104,13 @@ struct NginxLocations {
     var entries: [Entry] = []
     for rule in winners {
       if let below = rule.below { entries.append(below) }
-      // An `Exact` rule takes the bare path from a prefix, except the root.
+      // If an `Exact` and a prefix rule have the same path, the `Exact` rule gets the path without the trailing slash.
+      // For `/`, the prefix rule wins.
       let yields =
         rule.isExact ? rule.path == "/" && prefixes.contains("/") : rule.below != nil && exact.contains(rule.path)
       if !yields, let route = rule.written { entries.append((route, rule.target)) }
     }
-    // The longest first, then against the alphabet: `/admin` comes before `/?(.*)`.
+    // Longest path first, then in reverse lexicographic order: `/admin` comes before `/?(.*)`.
     return entries.sorted {
       let (left, right) = ($0.route.path, $1.route.path)
       return left.count == right.count ? right.lexicographicallyPrecedes(left) : left.count > right.count
@@ -116,7 +119,7 @@ struct NginxLocations {
 }
 
 extension IngressView.Path {
-  /// Manifests for clouds' load balancers say `/*`.
+  /// The path without the `*` of a trailing `/*`, which manifests for cloud load balancers use.
   var pathWithoutGlob: String {
     type != "Exact" && type != "Prefix" && path.hasSuffix("/*") ? String(path.dropLast()) : path
   }

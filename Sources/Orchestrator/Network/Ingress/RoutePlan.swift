@@ -6,9 +6,9 @@ import ReverseProxy
 
 /// Turns Ingresses, Services and EndpointSlices into changes of the proxy's routes. Pure.
 ///
-/// The plan remembers what each Ingress claims, so a change costs as much as the changed Ingress or Service holds.
-/// Where Ingresses claim the same host and path, the oldest wins. A backend that can't be resolved keeps its route and
-/// has no endpoints, and so does an Ingress that is closed (`IngressSettings`): their requests get
+/// The plan remembers what each Ingress claims, so the cost of a change is proportional to the size of the changed
+/// Ingress or Service. Where Ingresses claim the same host and path, the oldest wins. A backend that can't be resolved
+/// keeps its route and has no endpoints, and so does an Ingress that is closed (`IngressSettings`): their requests get
 /// 503 and must not fall to another route. Hosts with an Ingress for ingress-nginx also get `NginxLocations`.
 struct RoutePlan {
   private typealias Route = RouteChange.Route
@@ -22,7 +22,8 @@ struct RoutePlan {
     var name: String { "\(service):\(backend.port)" + (declared.map { " (\($0))" } ?? "") }
   }
 
-  /// The name of a backend that never has endpoints. The names of targets contain a slash.
+  /// The name of a backend that never has endpoints. It can't collide with a target's name, which always contains a
+  /// slash.
   static let closed: String = "closed"
 
   private static let closedPolicy: RoutePolicy = RoutePolicy(protection: closed)
@@ -101,7 +102,7 @@ struct RoutePlan {
   ) -> [Claims<Route, Content>.Claim] {
     let settings = IngressSettings(ingress)
     let isClosed = settings.isClosed
-    // An Ingress that has nothing but a default backend is made for all hosts, so it comes first.
+    // An Ingress with only a default backend is meant for all hosts, so it takes precedence.
     let tier = ingress.hosts.isEmpty ? 0 : 1
     var claims: [Claims<Route, Content>.Claim] = []
     func claim(_ route: Route?, _ content: Content) {
@@ -119,20 +120,23 @@ struct RoutePlan {
     if settings.foreign.closesHosts {
       for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), content(nil)) }
     }
-    // A canary has no access control of its own: it only ever gets requests that its main Ingress has admitted.
+    // A canary gets no routes. It has no access control of its own, because it is only meant to receive requests that
+    // its main Ingress has admitted.
     if settings.isCanary { return claims }
     for path in ingress.paths {
       var own = content(path.backend, at: path)
       let start = isClosed ? literalStart(ofPattern: path.path) : nil
       if let source = settings.patternSource(of: path) {
-        // An invalid pattern keeps its rank among the others.
+        // An invalid pattern falls back to its literal prefix, so that it keeps its precedence among the other
+        // patterns.
         own.route.pattern = settings.patterns[source] ?? start.flatMap { try? BytePattern(String($0.prefix(64))) }
         own.route.enablesPatterns = settings.enablesPatterns(path) && own.route.pattern != nil
         claim(Route(host: path.host, path: source, match: .pattern), own)
       }
       claim(route(path), own)
       share.rules.append(NginxLocations.Rule(path, target: own.route))
-      // The other controller may read the path as a pattern. What that matches must not reach another route.
+      // The controller that this Ingress was written for may read the path as a pattern. Requests that the pattern
+      // would match must not reach another route.
       if let start { claim(Route(host: path.host, path: start, match: .patternStart), content(nil)) }
     }
     if let own = ingress.defaultBackend.map({ content($0) }) {
@@ -151,7 +155,7 @@ struct RoutePlan {
     return Route(host: path.host, path: path.pathWithoutGlob, match: match)
   }
 
-  /// What every path that a regular expression or a glob matches starts with; nil for a path that is neither.
+  /// The literal prefix of all paths that a regular expression or glob matches; nil if the path is neither.
   private static func literalStart(ofPattern path: String) -> String? {
     guard let first = path.firstIndex(where: { "()[]{}*+?|^$\\".contains($0) }) else { return nil }
     var depth = 0
@@ -159,13 +163,16 @@ struct RoutePlan {
       depth += character == "(" ? 1 : character == ")" ? -1 : 0
       if character == "|", depth == 0 { return "/" }
     }
-    // These repeat the character before them, perhaps zero times. After a slash they are globs or placeholders.
+    // `?`, `*` and `{` may repeat the preceding character zero times. After a slash, `*` and `{` are globs or
+    // placeholders.
     let isOptional = path[first] == "?" || "*{".contains(path[first]) && !path[..<first].hasSuffix("/")
     let start = path[..<first].dropLast(isOptional ? 1 : 0).prefix { $0 != "." && $0 != "%" }
     return start.isEmpty ? "/" : String(start)
   }
 
-  /// The first that names a known protocol counts. The last is Traefik's rule, on which manifests for k3s rely.
+  /// The backend's protocol, from the first of these that names a known one: `declared`, Traefik's annotation,
+  /// `appProtocol`. The fallback is Traefik's rule, which manifests for k3s rely on: port 443 or a port name that
+  /// starts with `https` means TLS.
   private static func scheme(of port: Value, in service: ServiceView, declared: String?) -> (isTLS: Bool, isHTTP2: Bool)
   {
     let traefik = service.annotations["traefik.ingress.kubernetes.io/service.serversscheme"].string
@@ -181,9 +188,10 @@ struct RoutePlan {
     return (port["port"].integer == 443 || port["name"].string?.hasPrefix("https") == true, false)
   }
 
-  /// The ready endpoints; if there is none, those that terminate and still serve. Source: Kubernetes, "EndpointSlices".
+  /// The ready endpoints or, if there are none, the terminating endpoints that are still serving. Source: Kubernetes,
+  /// "EndpointSlices".
   ///
-  /// - Parameter family: the Service's primary one. A pod that has addresses of both is called at this one.
+  /// - Parameter family: the Service's primary IP family. A dual-stack pod is called at its address in this family.
   private static func endpoints(of port: Value, in slices: [Value], family: String?) -> [RouteChange.Address] {
     var ready: Set<RouteChange.Address> = []
     var terminating: Set<RouteChange.Address> = []

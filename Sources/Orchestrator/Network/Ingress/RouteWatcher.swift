@@ -5,8 +5,8 @@ import Logging
 import ReverseProxy
 import Synchronization
 
-/// Keeps the proxy's routes and certificates what the cluster's objects say. While the API server is away the caches
-/// keep what they have, and so does the proxy.
+/// Keeps the proxy's routes and certificates in sync with the cluster's objects. While the API server is unreachable,
+/// the caches and the proxy keep their last state.
 final class RouteWatcher: Sendable {
   /// What has changed since the routes were last made.
   private struct Pending {
@@ -55,7 +55,8 @@ final class RouteWatcher: Sendable {
       group.addTask { await self.passwords.run(client: self.client, log: self.log) { change.yield() } }
       for informer in [ingresses, classes, services, slices] { await informer.waitUntilSynced() }
       if Task.isCancelled { return }
-      // Only now: a handler hears of all known objects at once, so the first round has every Ingress.
+      // Add the handlers only after the caches have synced. A new handler receives all known objects at once, so the
+      // first round has every Ingress.
       addHandlers { change.yield() }
       change.yield()
       let context = RouteFilter.Context(
@@ -114,7 +115,7 @@ final class RouteWatcher: Sendable {
       changed()
     }
     ingresses.addHandler { change in
-      // The controller writes the status of every Ingress when a node comes or goes.
+      // Ignore status changes: the controller writes the status of every Ingress when a node is added or removed.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"],
         old["metadata"]["annotations"] == new["metadata"]["annotations"]
       {

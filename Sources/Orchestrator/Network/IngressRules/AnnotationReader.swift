@@ -13,7 +13,8 @@ struct AnnotationReader {
 
   private let annotations: Value
   private let waived: Set<String>
-  /// The others are left to `ForeignAnnotations`, so a companion without its main annotation is never silently dropped.
+  /// The keys that were read. All other keys are left to `ForeignAnnotations`, so a dependent annotation without its
+  /// main annotation is never silently dropped.
   private(set) var readKeys: Set<String> = []
   private(set) var problems: [IngressProblem] = []
 

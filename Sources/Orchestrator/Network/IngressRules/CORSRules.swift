@@ -35,7 +35,7 @@ public struct CORSRules: Sendable {
     return (true, [("Access-Control-Allow-Origin", origin), ("Vary", "Origin")] + common)
   }
 
-  /// A star stands for one label.
+  /// Whether an origin matches an allowed one, in which `*` matches one DNS label.
   private static func matches(_ origin: String, _ allowed: String) -> Bool {
     let ends = allowed.split(separator: "*")
     guard ends.count == 2 else { return origin == allowed }

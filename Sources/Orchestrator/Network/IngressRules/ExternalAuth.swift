@@ -4,14 +4,14 @@ import Primitives
 
 /// `auth-url` and its companions: a service that is asked about each request.
 public struct ExternalAuth: Sendable {
-  /// As the host of `server`, it stands for the request's host.
+  /// The placeholder in `server.host` that stands for the request's host.
   public static let ownHost: String = "$host"
   /// Headers of one connection or body, in lower case. They never pass between a request and the service.
   public static let hopHeaders: Set<String> = [
     "host", "content-length", "transfer-encoding", "connection", "upgrade", "te",
   ]
 
-  /// Its path is the source of `path`.
+  /// The parsed `auth-url`. `path` is the template compiled from its path.
   public let server: HTTPTarget
   public let path: NginxTemplate
   public let method: String
@@ -46,8 +46,8 @@ public struct ExternalAuth: Sendable {
     }
   }
 
-  /// Whether a node may call the address for an Ingress's author. Its loopback and link-local addresses have services
-  /// that trust whoever reaches them.
+  /// Whether a node may call this address on behalf of an Ingress's author. The node's loopback and link-local
+  /// addresses host services that trust any caller.
   public static func mayCall(_ address: IPAddress) -> Bool {
     !address.isLoopback && !address.isLinkLocal && address.number != 0
   }

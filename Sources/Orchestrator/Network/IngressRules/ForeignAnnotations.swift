@@ -10,12 +10,12 @@ import KubeAPI
 /// Controllers add annotations with every release, so a protection is known by the words in its name, and only the
 /// rest by a table: `haproxy.org/allow-list` and `ingress.pomerium.io/allowed_domains` both have a word for "allow".
 public struct ForeignAnnotations: Sendable {
-  /// Its value is keys of annotations with commas between, or `*`.
+  /// The annotation that waives other annotations. Its value is a comma-separated list of their keys, or `*`.
   public static let waiver: String = "martlet.io/ignore-annotations"
 
-  /// Keys, in order. None of them is waived.
+  /// The keys of the protections that aren't waived, sorted.
   public private(set) var protections: [String] = []
-  /// Keys, in order. Waived ones are left out.
+  /// The keys of the ignored annotations that aren't waived, sorted.
   public private(set) var ignored: [String] = []
   /// Whether the other controller would apply a protection to the paths that other Ingresses have on the same hosts.
   public private(set) var closesHosts: Bool = false
@@ -37,7 +37,7 @@ public struct ForeignAnnotations: Sendable {
         ignored.append(member.key)
       }
     }
-    // The other Ingresses of a host inherit from its master.
+    // With nginx.org's mergeable Ingresses, the other Ingresses of a host inherit from the `master` Ingress.
     if !protections.isEmpty, annotations["nginx.org/mergeable-ingress-type"] == "master" { closesHosts = true }
     protections.sort()
     ignored.sort()
@@ -57,7 +57,7 @@ public struct ForeignAnnotations: Sendable {
     "higress.io", "k8s.ngrok.com",
   ]
 
-  /// Starts of keys in domains that other programs use too: Skipper's and GKE's.
+  /// Key prefixes of Skipper's and GKE's annotations, whose domains other programs use too.
   private static let otherKeys: [String] = [
     "zalando.org/skipper-", "zalando.org/aws-load-balancer-", "zalando.org/aws-waf-", "cloud.google.com/backend-config",
     "beta.cloud.google.com/backend-config", "networking.gke.io/v1beta1.FrontendConfig",
@@ -71,14 +71,14 @@ public struct ForeignAnnotations: Sendable {
     "modules", "policies", "filter", "predicate", "conditions",
   ]
 
-  /// Starts of the names of protections that have none of these words.
+  /// Name prefixes of the protections that contain none of the `protectingWords`.
   private static let protectingNames: [String] = [
     "policy", "traffic-policy", "router.tls.options", "client-ca", "config-", "cr-backend", "cr-frontend",
     "methods", "headers.", "security-group", "aws-load-balancer-security-group", "web-acl-id", "use-private-ip",
     "appgw-ssl-profile", "backend-config", "skipper-routes",
   ]
 
-  /// Starts of names that have one of these words and keep nobody out.
+  /// Name prefixes of annotations that contain one of the `protectingWords` but don't restrict access.
   private static let harmlessNames: [String] = [
     "cors-", "limit-", "rate-limit", "global-rate-limit", "ingress.allow-http", "allow_public_unauthenticated_access",
     "allow_websockets", "allow_spdy", "browser-xss-filter", "frame-deny", "auth-cache-", "auth-keepalive",
@@ -103,10 +103,10 @@ public struct ForeignAnnotations: Sendable {
     if items.isEmpty || items == ["false"] || items == ["off"] || items == ["none"] { return false }
     if harmlessNames.contains(where: { name.hasPrefix($0) }) { return false }
     let words = Set(name.split { "-._".contains($0) })
-    // Kong's, which names a KongIngress.
+    // Kong's `override` annotation refers to a KongIngress.
     if name == "override" { return true }
     if redirects.contains(name) { return true }
-    // Pods' certificates aren't verified.
+    // Martlet doesn't verify the certificates of backend pods, so it can't honor this annotation.
     if name == "proxy-ssl-verify" { return true }
     if words.contains("scheme") { return items == ["internal"] }
     // Any entry point but the usual ones may be a private listener.
@@ -114,7 +114,7 @@ public struct ForeignAnnotations: Sendable {
       return items.isDisjoint(with: ["web", "websecure", "http", "https"])
     }
     if items.contains("0.0.0.0/0"), !words.isDisjoint(with: ["allow", "allowlist", "whitelist", "inbound"]) {
-      // HAProxy takes exceptions.
+      // An allow list with 0.0.0.0/0 admits everyone, unless it has HAProxy's `!` exceptions.
       return items.contains { $0.hasPrefix("!") }
     }
     if words.contains("snippet") || words.contains("snippets") {

@@ -74,7 +74,7 @@ final class AdmissionChain: Sendable {
           let revision = state.object["metadata"].remove("resourceVersion")?.string
           try prepareForCreate(&state.object, write)
           if let revision, UInt64(revision) ?? 0 > 0 {
-            // Policies and webhooks see it.
+            // Restore the resourceVersion so that policies and webhooks see it.
             state.object["metadata"]["resourceVersion"] = Value(revision)
             state.createsWithRevision = true
           }
@@ -132,7 +132,8 @@ final class AdmissionChain: Sendable {
     PodStatusWrite.skippingSpec(of: &state.object, from: state.old, write.resource, subresource: write.subresource) {
       write.resource.applyDefaults(&$0)
     }
-    // An earlier release may have stored other defaults. That difference is not the client's change. Leases have none.
+    // An earlier release may have stored the old object with different defaults. That difference must not count as the
+    // client's change. Leases have no defaults.
     if !write.isCreate, write.subresource.isEmpty, write.resource.storagePrefix != "leases",
       state.object["spec"] != state.old["spec"]
     {
@@ -146,7 +147,8 @@ final class AdmissionChain: Sendable {
         of: object, from: state.old, by: node, in: write.resource, subresource: write.subresource)
     }
     do throws(StatusError) { try check(state.object) } catch {
-      // The strategy may discard the change, such as a stale spec in a status update. Only a refusal pays for the copy.
+      // The strategy may discard the change, such as a stale spec in a status update. So check again after the strategy
+      // has run. The object is copied only if the first check fails.
       var prepared = state.object
       prepareForUpdate(&prepared, from: state.old, write)
       try check(prepared)
@@ -164,7 +166,7 @@ final class AdmissionChain: Sendable {
   }
 
   private static func prepareForUpdate(_ object: inout Value, from old: Value, _ write: WriteRequest) {
-    // Some subresources go back to the old object and take only their part of the new one.
+    // Keep managedFields: some subresources start from the old object and copy only their own part of the new one.
     let managers = object["metadata"]["managedFields"]
     defer { object["metadata"]["managedFields"] = managers }
     if write.subresource == "finalize" {
@@ -180,7 +182,7 @@ final class AdmissionChain: Sendable {
     }
   }
 
-  /// New timestamps in managedFields are no change.
+  /// Detects an update that changes nothing. New timestamps in managedFields don't count as a change.
   private static func detectNoOp(_ state: inout WriteState) {
     let managers = state.object["metadata"]["managedFields"]
     var old = state.old
@@ -198,7 +200,7 @@ final class AdmissionChain: Sendable {
     if write.subresource.isEmpty || write.subresource == "status" {
       managers = await fields.recordUpdate(from: state.old, to: state.object)
     } else {
-      // Only the kind knows which part of the object such a subresource takes.
+      // Only the kind's strategy knows which part of the object this subresource writes, so run it on a copy first.
       var taken = state.object
       prepareForUpdate(&taken, from: state.old, write)
       managers = await fields.recordUpdate(from: state.old, to: taken)

@@ -30,7 +30,7 @@ final class CustomResourceNaming: Sendable {
       && resource.storageKeyPrefix() == SchemeSource.definitions
   }
 
-  /// Writes the accepted names into the status, as far as the cache knows the other definitions.
+  /// Writes the accepted names into the status, after checking them against the other definitions in the cache.
   func decide(_ definition: inout Value) -> Decision {
     let decision = Decision(status: definition["status"], revision: cache.revision)
     let others = definitions(besides: CustomResourceDefinitionView(definition)).map(\.value)
@@ -38,7 +38,7 @@ final class CustomResourceNaming: Sendable {
     return decision
   }
 
-  /// This server stores one definition at a time: of two at once, `confirm` would make one fail.
+  /// Serializes this server's writes of definitions. With two concurrent writes, `confirm` would make one fail.
   func lock() async { await mutex.lock("") }
 
   func unlock() { mutex.unlock("") }
@@ -60,7 +60,7 @@ final class CustomResourceNaming: Sendable {
     besides definition: CustomResourceDefinitionView
   ) -> [(object: StoredObject, value: Value)] {
     cache.list(prefix: SchemeSource.definitions, namespace: nil).objects
-      // By their names first: reading a definition takes long.
+      // Filter by name first, because parsing a definition is slow.
       .filter { $0.name != definition.name && $0.name.hasSuffix(".\(definition.group)") }
       .map { (object: $0, value: $0.value) }
       .filter { CustomResourceDefinitionView($0.value).group == definition.group }

@@ -1,7 +1,8 @@
 import KubeAPI
 import KubeKinds
 
-/// The most frequent write in a cluster. It comes with the pod's whole spec, which needs no work where it is the stored one.
+/// A shortcut for pod status updates, the most frequent write in a cluster. They carry the pod's whole spec, which
+/// needs no processing if it equals the stored spec.
 enum PodStatusWrite {
   /// Runs a step on an object. For a pod's status with the old spec, the step sees an empty spec.
   static func skippingSpec<Failure>(

@@ -4,7 +4,7 @@ import Synchronization
 ///
 /// Besides the work this saves memory traffic: all those pods share the result's storage.
 final class RecentTemplates<Template: Equatable & Sendable, Result: Sendable>: Sendable {
-  /// As many as a ReplicaSet controller has workers.
+  /// Equal to the number of workers of the ReplicaSet controller.
   private static var capacity: Int { 8 }
 
   /// Larger templates aren't kept: parsed they take up to fifty times their bytes.
@@ -13,7 +13,7 @@ final class RecentTemplates<Template: Equatable & Sendable, Result: Sendable>: S
   /// The newest last.
   private let entries = Mutex<[(template: Template, result: Result)]>([])
 
-  /// - Parameter bytes: the size of the template. It is given the limit, beyond which it needn't count.
+  /// - Parameter bytes: returns the template's size. Its argument is a limit at which it may stop counting.
   func result<Failure>(
     for template: Template, bytes: (Int) -> Int, compute: () throws(Failure) -> Result
   ) throws(Failure) -> Result {

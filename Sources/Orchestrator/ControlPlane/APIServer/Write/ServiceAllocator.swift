@@ -61,7 +61,8 @@ struct ServiceAllocator: Sendable {
     }
   }
 
-  /// Refuses to delete the address that a Service has: another one could get it, too.
+  /// Refuses to delete an IPAddress that a Service still uses, because a second Service could then get the same
+  /// address.
   func admitRelease(
     of address: StoredObject, from resource: ResourceDefinition
   ) async throws(StatusError) {

@@ -5,18 +5,19 @@ import Primitives
 
 /// Makes the keys of `ServiceAllocation` agree with the Services, when a server starts.
 ///
-/// kube-apiserver keeps node ports in a bitmap instead. Its Services have no keys for theirs, and it leaves the keys of
-/// those that it deletes. Where only this server has written, there is nothing to do.
+/// kube-apiserver keeps node ports in a bitmap instead. So it writes no node port keys when it creates a Service, and
+/// leaves the keys behind when it deletes one. Where only this server has written, there is nothing to do.
 struct ServiceClaimRepair: Sendable {
   let reader: ObjectReader
 
   func run() async throws(StatusError) {
     guard let resource = reader.scheme().resource(GroupResource(group: "", resource: "services")) else { return }
     try await reader.waitForCache(.zero)
-    // The server starts without them, and which ports they have is not known.
+    // If some Services can't be decrypted, their ports are unknown. Skip the repair: the server starts without them.
     guard (try? reader.cache.checkDecrypted(prefix: resource.storageKeyPrefix(), namespace: "")) != nil else { return }
     let services = try await ObjectLister(reader: reader).page(resource, namespace: "", ListOptions())
-    // At the Services' revision: other servers write both in one transaction meanwhile.
+    // Read the keys at the revision of the Service list: other servers may meanwhile write a Service and its keys in
+    // one transaction.
     var unused: [String: Revision] = [:]
     for prefix in [ServiceAllocation.addressPrefix, ServiceAllocation.portPrefix] {
       var query = StoreQuery(.prefix(Array(prefix.utf8)), revision: services.revision)
@@ -32,7 +33,7 @@ struct ServiceClaimRepair: Sendable {
         swaps.append(StoreSwap(key: Array(key.utf8), expected: .zero, change: .put(value: claim.json, lease: .none)))
       }
     }
-    // An IPAddress without a Service may be a user's.
+    // Delete only unused node port keys. An IPAddress without a Service may have been created by a user.
     for (key, revision) in unused where key.hasPrefix(ServiceAllocation.portPrefix) {
       swaps.append(StoreSwap(key: Array(key.utf8), expected: revision, change: .delete))
     }

@@ -11,7 +11,7 @@ import Primitives
 /// A dry run takes the same way, and `StoreWriter` leaves out the swap.
 final class WritePipeline: Sendable {
   enum Limits {
-    /// Attempts of a write that lost against another one and may be repeated.
+    /// The maximum number of attempts for a retryable write that conflicts with other writes.
     static let attempts = 10
   }
 
@@ -113,7 +113,7 @@ final class WritePipeline: Sendable {
     return nil
   }
 
-  /// Runs an update of the object that a request names, again each time another write came first.
+  /// Updates the object that a request names, and retries whenever another write came first.
   ///
   /// The first attempt starts from the cached object and saves a read: if the cache lags, the swap fails and nothing is
   /// lost. But a stale object may also cause a refusal or a no-op, so these are repeated with the store's object.
@@ -140,7 +140,7 @@ final class WritePipeline: Sendable {
         case let written?: return written
         }
       } catch  where error.code < 500 {
-        // Judged again below.
+        // The cached object may be stale, so retry below with the object from the store.
       }
     }
     for _ in 0..<Limits.attempts {
@@ -154,7 +154,7 @@ final class WritePipeline: Sendable {
   private func alreadyExists(_ name: String, _ write: WriteRequest) async -> StatusError {
     var error = StatusError.alreadyExists(write.resource.groupResource, name: name)
     let key = write.resource.storageKey(namespace: write.namespace, name: name)
-    // Clients look for these words to learn that waiting helps.
+    // Clients match "object is being deleted" to learn that a later retry can succeed.
     if let other = try? await reader.stored(at: key, of: write.resource),
       !other.value["metadata"]["deletionTimestamp"].isNull
     {
@@ -211,7 +211,7 @@ final class WritePipeline: Sendable {
       ServiceAllocation.concerns(write.resource) ? ServiceAllocation.companions(of: state.object, from: state.old) : []
     if let decision = state.naming { claims.append(admission.naming.confirm(decision, of: &state.object)) }
     let object = state.object
-    // Kubernetes' storage refuses it: after all admission, and not in a dry run.
+    // Kubernetes rejects a create with a resourceVersion in its storage layer: after admission, and not in a dry run.
     let isRefused = state.createsWithRevision && !write.options.isDryRun
     let name = Self.name(write, state)
     let key = write.replaced?.key ?? write.resource.storageKey(namespace: write.namespace, name: name)
@@ -229,7 +229,8 @@ final class WritePipeline: Sendable {
     }
   }
 
-  /// An update that changes nothing writes nothing, unless the object is stored with an old key: keys are rotated so.
+  /// Handles a no-op update. It writes nothing unless the object is stored with an old encryption key: rewriting such
+  /// objects is how keys are rotated.
   private func refresh(
     _ replaced: StoredObject, as object: Value, _ write: WriteRequest
   ) async throws(StatusError) -> Outcome {
@@ -244,7 +245,7 @@ final class WritePipeline: Sendable {
     of replaced: StoredObject, as object: Value, _ write: WriteRequest
   ) async throws(StatusError) -> Outcome {
     guard let removed = try await remove(replaced, of: write.resource, write.options) else { return .conflict }
-    // The answer shows the update: a client that saw its finalizer again would think that it is still there.
+    // Respond with the updated object. A client that saw its finalizer in the response would think it was still set.
     var last = write.resource.storage.stored(object)
     last["metadata"]["resourceVersion"] = Value(String(removed.revision.rawValue))
     return .written(.deleted(StoredObject(removed, as: last)))

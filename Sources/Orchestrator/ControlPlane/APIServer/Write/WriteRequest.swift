@@ -1,7 +1,7 @@
 import KubeAPI
 import KubeKinds
 
-/// What stays the same while a write takes its steps.
+/// The inputs of a write, which stay constant through all of its steps.
 final class WriteRequest: Sendable {
   let resource: ResourceDefinition
   /// Empty for a cluster-scoped resource.
@@ -38,11 +38,11 @@ struct WriteState {
   var old: Value = .null
   /// The update changes nothing. `object` is `old` then.
   var isNoOp = false
-  /// The new object came with a resourceVersion. Zero and other text name none.
+  /// Whether the object to create came with a resourceVersion. Zero and non-numeric values don't count.
   var createsWithRevision: Bool = false
-  /// Of a CustomResourceDefinition.
+  /// The decision about accepted names, if the object is a CustomResourceDefinition.
   var naming: CustomResourceNaming.Decision?
-  /// Of a Service.
+  /// The state of cluster IP and node port allocation, if the object is a Service.
   var allocation = ServiceAllocator.Progress()
 }
 

@@ -13,9 +13,9 @@ enum WriteStep: CaseIterable {
 
   // Mutating admission.
   case namespaceLifecycle
-  /// Before the webhooks: a node answers for what it sent, not for what they add.
+  /// Runs before the webhooks: a node is checked for the object that it sent, not for changes that webhooks make.
   case nodeRestriction
-  /// Gives the client the fields that it changed. What later steps add has no field manager.
+  /// Records the client as the manager of the fields that it changed. Fields that later steps add have no manager.
   case managedFields
   /// ServiceAccount, DefaultTolerationSeconds, Priority, RuntimeClass and the others of `Admission.mutate`.
   case mutatingPlugins

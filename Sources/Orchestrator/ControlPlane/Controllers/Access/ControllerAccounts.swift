@@ -6,25 +6,28 @@ import Logging
 /// `--use-service-account-credentials`: each controller writes as the service account that Kubernetes has for it.
 ///
 /// In a real cluster the controller manager's own user may do little more than list, watch, and get these accounts'
-/// tokens. So the informers stay its own, and a controller's requests go through the client of its task.
+/// tokens. So the informers run as that user, while each controller sends its requests through a task-local client for
+/// its service account.
 /// Source: Kubernetes, "Using RBAC Authorization", roles for built-in controllers.
 public struct ControllerAccounts: Sendable {
   enum Limits {
     /// How long a token is good.
     static let tokenSeconds: Int64 = 3_600
-    /// When it is replaced.
+    /// The age at which a token is replaced.
     static let renewal: Duration = .seconds(1_800)
-    /// How often it is looked whether the account is still the same, and how soon a failure is tried again.
+    /// The interval between checks that the service account still has the same uid, and between retries after a
+    /// failure.
     static let interval: Duration = .seconds(2)
   }
 
-  /// As whom a controller acts.
+  /// The identity with which a controller authenticates.
   enum Identity: Sendable, ExpressibleByStringLiteral {
     /// A service account of kube-system.
     case account(String)
     /// The controller manager's own user.
     case manager
-    /// That user, if it may update a resource that no standard role gives it. Else the controller doesn't run.
+    /// The controller manager's own user, provided that it may update this resource, which no standard role allows.
+    /// Otherwise the controller doesn't run.
     case managerIfAllowed(group: String, resource: String)
 
     init(stringLiteral name: String) { self = .account(name) }
@@ -83,7 +86,7 @@ public struct ControllerAccounts: Sendable {
     }
   }
 
-  /// Returns when the token is old, or has ended with its account.
+  /// Returns when the token is due for renewal, or is invalid because its service account was deleted or recreated.
   private func waitForRenewal(of name: String, uid: String, _ context: ControllerContext) async {
     let end = MonotonicTime.now + Limits.renewal
     while (try? await Task.pause(for: Limits.interval)) != nil, .now < end {
@@ -102,7 +105,7 @@ public struct ControllerAccounts: Sendable {
       do {
         account = try await context.client.create(.serviceAccounts, namespace: Self.namespace, wanted)
       } catch let error as StatusError where error.reason == .alreadyExists {
-        // Several controllers share it.
+        // Another controller that shares this account has just created it.
         account = try await context.client.get(.serviceAccounts, namespace: Self.namespace, name: name)
       }
     }

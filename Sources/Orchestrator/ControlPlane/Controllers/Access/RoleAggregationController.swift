@@ -11,12 +11,12 @@ struct RoleAggregationController: Sendable {
     isNamespaced: false)
 
   init(_ context: ControllerContext) {
-    // One key for all roles: any of them may join any other.
+    // One queue key for all roles, because any role may be aggregated into any other.
     let (queue, roles) = (WorkQueue<ObjectKey>(), context.informer(Self.type))
     reconciler = Reconciler(name: "clusterrole-aggregation", queue: queue, workers: 1, log: context.log) { _ in
       var failure: (any Error)?
       for role in Self.changes(among: roles.list()) {
-        // One that is refused must not hold up the others.
+        // A failed update of one role must not block the other roles.
         do { try await context.client.update(Self.type, role) } catch { failure = error }
       }
       if let failure { throw failure }
@@ -26,7 +26,8 @@ struct RoleAggregationController: Sendable {
 
   func run() async { await reconciler.run() }
 
-  /// The roles whose rules are out of date, as they should be: by selector, then by name, each rule once.
+  /// The updated versions of the roles whose rules are out of date. Rules are ordered by selector, then by the name of
+  /// their source role, without duplicates.
   static func changes(among roles: [Value]) -> [Value] {
     let roles = roles.sorted { ObjectKey($0) < ObjectKey($1) }
     return roles.compactMap { role in

@@ -6,7 +6,8 @@ import Primitives
 
 extension AdapterMetric {
   enum Limits {
-    /// For all metrics of one autoscaler: an adapter that hangs must leave the workers to the others.
+    /// The total timeout for all metrics of one autoscaler, so that a hanging adapter can't keep the workers from other
+    /// autoscalers.
     static let timeout: Duration = .seconds(10)
     /// Requests of one autoscaler at a time.
     static let concurrentRequests: Int = 8
@@ -49,7 +50,7 @@ extension AdapterMetric {
       if kind == .pods { query.insert(("labelSelector", pods), at: 0) }
       let version = kind == .external ? "v1beta1" : try await Self.customVersion(context)
       let segments = ["apis", "\(api).metrics.k8s.io", version, "namespaces", namespace] + (try subject(context))
-      // Go's client takes an external metric's name for a resource, and lowers it. Adapters expect that.
+      // The Go client treats an external metric's name as a resource name and lowercases it. Adapters expect that.
       let path = (segments + [kind == .external ? name.lowercased() : name])
         .map { "/" + PercentEncoding.encode($0, keeping: "*:") }.joined()
       let parameters = query.filter { !$0.1.isEmpty }.map { "\($0.0)=\(PercentEncoding.encode($0.1))" }
@@ -70,7 +71,7 @@ extension AdapterMetric {
     let object = source["describedObject"]
     let kind = object["kind"].string ?? ""
     let group = (object["apiVersion"].string ?? "").split(separator: "/").dropLast().joined()
-    // Whichever it names, an autoscaler reads only its own namespace.
+    // An autoscaler reads only the metrics of its own namespace, whichever namespace `describedObject` names.
     if kind == "Namespace", group.isEmpty { return ["metrics"] }
     // The version doesn't count, and may be one that is no longer served.
     guard let type = context.type(apiVersion: group.isEmpty ? "v1" : "\(group)/v1", kind: kind) else {

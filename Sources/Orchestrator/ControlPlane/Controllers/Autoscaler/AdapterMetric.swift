@@ -21,21 +21,21 @@ struct AdapterMetric: Sendable {
   typealias Answer = Result<[Value], AutoscalerFailure>
 
   let kind: Kind
-  /// The member of the metric that its type names.
+  /// The metric's `pods`, `object` or `external` field, depending on its type.
   let source: Value
   let namespace: String
 
   var name: String { source["metric"]["name"].string ?? "" }
-  /// The first word of the API's group.
+  /// The prefix of the API group: `external.metrics.k8s.io` or `custom.metrics.k8s.io`.
   var api: String { kind == .external ? "external" : "custom" }
 
-  /// Nil for the other types.
+  /// Nil unless the metric's type is Pods, Object or External.
   init?(_ metric: Value, namespace: String) {
     guard let kind = Kind(rawValue: metric["type"].string ?? "") else { return nil }
     (self.kind, self.namespace, source) = (kind, namespace, metric[kind.rawValue.lowercased()])
   }
 
-  /// - Returns: how many pods the metric wants, what messages call it, and its entry in `status.currentMetrics`.
+  /// - Returns: the desired replica count, the metric's name in messages, and its entry in `status.currentMetrics`.
   func read(
     _ answer: Answer?, scale: Value, pods: [PodView], tolerance: ScalingTolerance, now: Timestamp
   ) throws(AutoscalerFailure) -> (replicas: Int64, name: String, value: Value) {

@@ -22,7 +22,7 @@ struct BootstrapToken {
     secret["data"][key].string.flatMap { Base64.decode($0) }.map { String(decoding: $0, as: UTF8.self) }
   }
 
-  /// Nil for a token that doesn't end. One whose end can't be read has ended.
+  /// The expiration time; nil if the token never expires. A token with an unparsable time counts as expired.
   var end: Timestamp? { text("expiration").map { (try? Timestamp($0)) ?? Timestamp(secondsSinceEpoch: 0) } }
 
   /// A JSON Web Signature of a text, without the text itself; nil where the token is not for signing.
@@ -39,8 +39,8 @@ struct BootstrapToken {
   }
 }
 
-/// Signs the kubeconfig in `kube-public/cluster-info` with every bootstrap token, so that a machine which has one can
-/// trust it.
+/// Signs the kubeconfig in `kube-public/cluster-info` with every bootstrap token, so that a machine which holds a token
+/// can verify the kubeconfig.
 struct BootstrapSigner: Sendable {
   private static let key = ObjectKey(namespace: "kube-public", name: "cluster-info")
   private static let prefix = "jws-kubeconfig-"
@@ -52,7 +52,7 @@ struct BootstrapSigner: Sendable {
     reconciler = Reconciler(name: "bootstrap-signer", queue: queue, workers: 1, log: context.log) { key in
       guard var map = context.informer(.configMaps).get(key) else { return }
       let secrets = context.informer(.secrets)
-      // Without the tokens all signatures would go.
+      // Wait for the Secret cache. Without the tokens, all signatures would be removed.
       guard secrets.isSynced else { return queue.add(key, after: .seconds(10)) }
       let data = Self.signed(
         map["data"], by: secrets.list(index: ControllerContext.byNamespace, BootstrapToken.namespace), now: .now)
@@ -80,7 +80,7 @@ struct BootstrapSigner: Sendable {
   }
 }
 
-/// Deletes bootstrap tokens when they end.
+/// Deletes bootstrap tokens when they expire.
 struct TokenCleaner: Sendable {
   private let reconciler: Reconciler<ObjectKey>
 
@@ -88,7 +88,7 @@ struct TokenCleaner: Sendable {
     let queue = WorkQueue<ObjectKey>()
     reconciler = Reconciler(name: "token-cleaner", queue: queue, workers: 1, log: context.log) { key in
       guard let secret = context.informer(.secrets).get(key), let end = BootstrapToken(secret)?.end else { return }
-      // Not for longer than an hour: the wall clock may be set meanwhile.
+      // Wait at most an hour before checking again, because the wall clock may be changed meanwhile.
       if end > .now { return queue.add(key, after: min(end.since(.now), .seconds(3_600))) }
       try await context.client.delete(.secrets, unchanged: secret)
     }

@@ -12,15 +12,15 @@ import X509
 /// A node writes its own status, and a certificate for another's address would let it pass for that machine, even for
 /// the API server. So an address counts only if the node answers there, with the certificate that it has already.
 enum NodeAddressProof {
-  /// An internal and an external one of each family.
+  /// Enough for an internal and an external address in each IP family.
   private static let mostAddresses: Int = 4
-  /// Less than a node waits for its certificate.
+  /// Shorter than the time for which a node waits for its certificate.
   private static let timeout: TimeAmount = .seconds(2)
 
-  /// The node's addresses, but for those at which an answer proves nothing: machines may share an address, and a
-  /// Service may lead from anywhere to a pod of the node.
+  /// The node's addresses, except those where a response would prove nothing: machines may share an address, and a
+  /// Service may forward any address to a pod on the node.
   ///
-  /// - Parameter apiServers: their addresses.
+  /// - Parameter apiServers: the addresses of the API servers.
   static func candidates(of node: Value, nodes: [Value], services: [Value], apiServers: [String]) -> [SocketAddress] {
     func addresses(_ node: Value) -> [String] {
       node["status"]["addresses"].elements.compactMap { $0["address"].string }
@@ -39,7 +39,7 @@ enum NodeAddressProof {
     let pods = nodes.flatMap(CIDR.allAssigned)
     let own = Set(addresses(node).filter { IPAddress.isGlobalUnicast($0) }.compactMap { IPAddress($0) })
     return own.subtracting(taken.compactMap { IPAddress($0) })
-      // Clients take ::ffff:a.b.c.d for a.b.c.d.
+      // Exclude IPv4-mapped addresses too: clients treat ::ffff:a.b.c.d as a.b.c.d.
       .filter { address in !address.bytes.starts(with: [0, 0]) && !pods.contains { $0.contains(address) } }
       .sorted().prefix(mostAddresses).compactMap { try? SocketAddress(ipAddress: "\($0)", port: port) }
   }

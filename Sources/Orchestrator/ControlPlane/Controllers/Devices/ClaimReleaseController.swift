@@ -1,8 +1,8 @@
 import KubeAPI
 import KubeClient
 
-/// Takes pods that have ended out of their ResourceClaims, deallocates a claim with its last user, and deletes the claims
-/// that were generated for such pods.
+/// Removes finished pods from the reservations of their ResourceClaims, deallocates a claim when its last consumer is
+/// gone, and deletes the claims that were generated for such pods.
 ///
 /// Each write names the claim's version, so it fails if the scheduler has reserved the claim for another pod meanwhile.
 struct ClaimReleaseController: Sendable {
@@ -20,7 +20,7 @@ struct ClaimReleaseController: Sendable {
     }.run()
   }
 
-  /// An allocation without the scheduler's finalizer is somebody else's to end.
+  /// Whether to deallocate the claim. Without the scheduler's finalizer, another component is responsible for that.
   static func deallocates(_ claim: ResourceClaimView, keeping kept: [Value]) -> Bool {
     kept.isEmpty && claim.isAllocated && (!claim.reservedFor.isEmpty || claim.isBeingDeleted)
       && claim.finalizers.contains(ResourceClaimView.finalizer)
@@ -45,7 +45,7 @@ struct ClaimReleaseController: Sendable {
     if deallocates || claim.isBeingDeleted, claim.finalizers.contains(ResourceClaimView.finalizer) {
       return try await context.remove(finalizer: ResourceClaimView.finalizer, from: claim, .resourceClaims)
     }
-    // The claims of a pod that is gone are the garbage collector's.
+    // If the pod no longer exists, the garbage collector deletes its claims.
     guard !claim.isBeingDeleted, let owner: OwnerReference = claim.controller,
       let pod: PodView = context.informer(.pods).get(namespace: claim.namespace, name: owner.name).map(PodView.init),
       pod.uid == owner.uid, !Self.mayUse(pod, claim)

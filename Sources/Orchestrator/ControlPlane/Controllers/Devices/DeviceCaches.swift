@@ -3,7 +3,8 @@ import KubeClient
 
 /// The informers of dynamic resource allocation, and their indexes.
 ///
-/// They are the garbage collector's: all controllers wait for the shared ones, and API servers before 1.34 lack the kinds.
+/// They come from the garbage collector, not from the shared informers: all controllers wait for the shared informers
+/// to sync, and API servers before 1.34 lack these kinds.
 struct DeviceCaches: Sendable {
   /// Claims that are reserved for, or owned by, the pod with this uid.
   static let byPod: String = "pod"
@@ -60,6 +61,6 @@ extension APIClient {
 }
 
 extension PodView {
-  /// Once true it stays true, so a cache may be asked.
+  /// This never changes from true to false, so it is safe to evaluate on a cached pod.
   var willNeverRun: Bool { isFinished || isBeingDeleted && nodeName.isEmpty }
 }

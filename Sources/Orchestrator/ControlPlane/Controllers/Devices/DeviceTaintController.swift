@@ -60,7 +60,7 @@ struct DeviceTaintController: Sendable {
       .compactMap { context.informer(.pods).get(namespace: key.namespace, name: $0["name"].string ?? "") }
       .map(PodView.init)
       .filter { claim.isReserved(for: $0) && !$0.nodeName.isEmpty && !$0.isFinished && !$0.isBeingDeleted }
-    // The taint may be gone, or the claim have other devices, while the caches lag.
+    // The caches may lag: the taint may have been removed, or the claim may have different devices by now.
     guard !pods.isEmpty, try await context.isCurrent(claim, .resourceClaims) else { return }
     var current: [Value] = []
     for selector in Set(cached.map { "spec.driver=\($0.driver),spec.nodeName=\($0.nodeName)" }).sorted() {

@@ -55,7 +55,7 @@ struct PodClaimController: Sendable {
       }
     }
     if !statuses.isEmpty {
-      // With the version, since another controller may have named other claims meanwhile.
+      // The patch carries the resourceVersion, because another controller may have recorded other claims meanwhile.
       let patch: Value = [
         "metadata": ["resourceVersion": Value(pod.resourceVersion)],
         "status": ["resourceClaimStatuses": .array(pod.object["status"]["resourceClaimStatuses"].elements + statuses)],
@@ -78,7 +78,8 @@ struct PodClaimController: Sendable {
   private func create(_ entry: PodResourceClaim, for pod: PodView) async throws -> String {
     for collisions in 0..<Self.nameAttempts {
       let name: String = Self.claimName(entry.name, of: pod, collisions: collisions)
-      // Asked first: a quota that the earlier request has filled would refuse the repetition.
+      // Look for the claim before creating it: if an earlier attempt used up the quota, a second create would be
+      // rejected.
       if let known: Value = try await context.client.find(.resourceClaims, namespace: pod.namespace, name: name) {
         let claim: ResourceClaimView = ResourceClaimView(known)
         guard claim.controllerUID == pod.uid, claim.annotations[ResourceClaimView.podClaimNameKey].string == entry.name
@@ -97,7 +98,8 @@ struct PodClaimController: Sendable {
     throw Obstacle(description: "other ResourceClaims have taken all \(Self.nameAttempts) generated names")
   }
 
-  /// Not from the cache: templates are changed by replacing them. Kubernetes' roles allow only the manager's list.
+  /// Reads the template from the API server, not the cache, because users change a template by replacing it.
+  /// Kubernetes' roles allow only a list, and only as the controller manager's own user.
   private func template(_ name: String, in namespace: String) async throws -> Value {
     let found: Value = try await context.ownClient.list(
       .resourceClaimTemplates, namespace: namespace, fieldSelector: "metadata.name=\(name)")
@@ -115,7 +117,8 @@ struct PodClaimController: Sendable {
     guard claim.isAllocated, !claim.isReserved(for: pod), !claim.isBeingDeleted,
       entry.templateName == nil || claim.controllerUID == pod.uid
     else { return }
-    // The driver on another node might take the device's name for one of its own.
+    // Reserve only if the allocation is for the pod's node. The driver on another node might mistake the device's name
+    // for one of its own devices.
     if claim.allocation.has("nodeSelector") {
       guard let node: Value = context.informer(.nodes).get(name: pod.nodeName),
         NodeSelector.matches(claim.allocation["nodeSelector"], NodeView(node))

@@ -5,7 +5,7 @@ import KubeClient
 import Synchronization
 
 /// Does once for the cluster what the nodes' `martlet ingress` would each do: keeps the IngressClass `martlet`, writes
-/// the nodes' addresses into the status of its Ingresses, and tells what is wrong with them.
+/// the nodes' addresses into the status of its Ingresses, and reports the Ingresses' problems as events.
 final class IngressController: Sendable {
   private enum Key: Hashable {
     case ownClass
@@ -13,18 +13,20 @@ final class IngressController: Sendable {
     case ingress(ObjectKey)
   }
 
-  /// What was last said of an Ingress.
+  /// The problems and addresses that were last reported for an Ingress.
   private struct Report {
     var uid: String
     var problems: [IngressProblem] = []
     var time = MonotonicTime.now
-    /// Nil if it isn't ours.
+    /// Nil if Martlet doesn't serve the Ingress.
     var addresses: Value?
   }
 
-  /// An Ingress often comes a moment before its Service or Secret, which is no problem to tell.
+  /// The delay before a change is reconciled. An Ingress is often created just before its Service or Secret, and that
+  /// must not be reported as a problem.
   private static let patience = Duration.milliseconds(500)
-  /// Events expire after an hour, and certificates with time.
+  /// The interval at which Ingresses are rechecked and their events repeated. Events expire after an hour, and
+  /// certificates expire without any change to an object.
   private static let repetition = Duration.seconds(1_800)
   /// Services, by `IngressReach.outsidePorts`.
   private static let byOutsidePort: String = "outside port"
@@ -38,7 +40,8 @@ final class IngressController: Sendable {
   private let reports = Mutex<[ObjectKey: Report]>([:])
   /// Nil until it is first needed.
   private let reach: Mutex<IngressReach?> = Mutex(nil)
-  /// When each rival for a port last got an event, by uid, port and reason. Entries go after `repetition`.
+  /// When each object that competes for a port last got an event, by uid, port and reason. Entries expire after
+  /// `repetition`.
   private let warnedHolders: Mutex<[String: MonotonicTime]> = Mutex([:])
 
   init(_ context: ControllerContext) {
@@ -131,7 +134,7 @@ final class IngressController: Sendable {
         try await context.client.update(classes.type, wanted)
       }
     } catch let error as StatusError where error.code == 409 {
-      // The cache is behind, and its next change brings us back.
+      // The cache is stale. Its next update queues this key again.
     }
   }
 
@@ -149,7 +152,7 @@ final class IngressController: Sendable {
 
     let current = Value.array(ingress.object["status"]["loadBalancer"]["ingress"].elements)
     let wanted = isOurs ? outcome.status : []
-    // Of an Ingress that has left us, only our own addresses are taken back.
+    // If Martlet no longer serves the Ingress, clear its status only if it still holds the addresses that we wrote.
     if current != wanted, isOurs || current == report.addresses {
       var changed = ingress.object
       changed["status"]["loadBalancer"] = wanted.isEmpty ? [:] : ["ingress": wanted]
@@ -164,7 +167,8 @@ final class IngressController: Sendable {
       secret: { context.informer(.secrets).get(namespace: ingress.namespace, name: $0) })
   }
 
-  /// A controller that goes by the annotation needs no IngressClass, but it would have written a status.
+  /// Reports a missing IngressClass, unless the Ingress has a status. A controller that selects Ingresses by annotation
+  /// needs no IngressClass, and such a controller would have written a status.
   static func classProblems(of ingress: IngressView, _ known: IngressClasses) -> [IngressProblem] {
     guard let name = ingress.className, !known.contains(name), ingress.object["status"]["loadBalancer"].isEmpty else {
       return []
@@ -188,7 +192,7 @@ final class IngressController: Sendable {
     }
   }
 
-  /// One event for all the Ingresses that it concerns.
+  /// Records one event on the port's holder, however many Ingresses are affected.
   private func warn(_ holder: IngressReach.Holder, reason: String, _ message: @autoclosure () -> String) {
     let key = "\(AnyObjectView(holder.object).uid):\(holder.port):\(reason)"
     let isDue = warnedHolders.withLock { warned in

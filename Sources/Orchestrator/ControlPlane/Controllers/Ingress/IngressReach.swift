@@ -2,15 +2,17 @@ import IngressRules
 import KubeAPI
 import Primitives
 
-/// At which of the nodes' addresses requests reach the built-in Ingress. Pure.
+/// Computes the node addresses at which requests reach the built-in Ingress. Pure.
 ///
-/// The kernel leads a packet to a host port or a Service before any socket sees it. So the LoadBalancer of a second
-/// ingress controller takes ports 80 and 443, while `martlet ingress` goes on listening there and notices nothing.
-/// An Ingress's status leaves out an address where all its ports are taken, and marks the port where one of two is.
+/// The kernel forwards a packet to a host port or a Service before any socket sees it. So the LoadBalancer of a second
+/// ingress controller takes ports 80 and 443, while `martlet ingress` goes on listening there and notices nothing. An
+/// Ingress's status leaves out an address where all its ports are taken, and marks the taken port if only one of two is
+/// taken.
 ///
-/// A `hostNetwork` pod, or another program, competes for the socket instead. Each node records who has won.
+/// A `hostNetwork` pod, or another program, competes for the socket instead. Each node records whether
+/// `martlet ingress` got the socket.
 struct IngressReach: Equatable {
-  /// A Service or a pod that takes or wants a port; the Node for a program that is unknown.
+  /// A Service or a pod that takes or wants a port. An unknown program is represented by its Node.
   struct Holder: Equatable {
     /// Its kind and identity, which is all that an event needs.
     let object: Value
@@ -28,12 +30,12 @@ struct IngressReach: Equatable {
     }
   }
 
-  /// What holds for one Ingress.
+  /// The status and the problems of one Ingress.
   struct Outcome: Equatable {
     /// `status.loadBalancer.ingress`.
     var status: Value = []
     var problems: [IngressProblem] = []
-    /// The one that each `portTaken` names.
+    /// The holder that each `portTaken` problem names.
     var holders: [Holder] = []
     /// The `hostNetwork` pods that can't listen because the Ingress does.
     var blocked: [Holder] = []
@@ -50,9 +52,9 @@ struct IngressReach: Equatable {
   private let secure: Outcome
 
   /// - Parameters:
-  ///   - services: those that have a port among their `outsidePorts`, in a fixed order.
-  ///   - pods: those that have a port among their `translatedPorts`, in a fixed order.
-  ///   - listeners: the pods that have a socket among their `sockets`, in a fixed order.
+  ///   - services: returns the Services with the given port in their `outsidePorts`, in a fixed order.
+  ///   - pods: returns the pods with the given port in their `translatedPorts`, in a fixed order.
+  ///   - listeners: returns the pods with the given socket in their `sockets`, in a fixed order.
   init(
     nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value],
     listeners: (String) -> [Value] = { _ in [] }
@@ -107,7 +109,7 @@ struct IngressReach: Equatable {
     return pod.hostPorts.filter { $0.protocol == "TCP" }.map { "\(pod.nodeName):\($0.port)" }
   }
 
-  /// Follows `RuleSet.compile`, which makes the rules.
+  /// Whether the Service intercepts this port at this address. Mirrors `RuleSet.compile`, which generates the rules.
   private static func takes(_ service: ServiceView, _ port: Int, at address: String) -> Bool {
     guard ServiceEndpoints.families(service).contains(IPAddress.isV4(address) ? "IPv4" : "IPv6") else { return false }
     let (view, text) = (AnyObjectView(service.object), "\(port)/TCP")

@@ -1,7 +1,7 @@
 import KubeAPI
 
-/// What a network policy names that isn't there. Such a policy is valid, and a misspelt label in it fails silently:
-/// pods stay unprotected, or connections time out.
+/// Finds the selectors and named ports of a network policy that match nothing. Such a policy is valid, and a misspelt
+/// label in it fails silently: pods stay unprotected, or connections time out.
 struct NetworkPolicyAdvice {
   struct Finding: Equatable {
     var reason: String
@@ -10,7 +10,7 @@ struct NetworkPolicyAdvice {
 
   /// The most findings for one policy.
   static let limit = 10
-  /// The pod that the nodes' name servers count as; see `PolicyCompiler`.
+  /// A stand-in pod that represents the nodes' DNS servers in policies; see `PolicyCompiler`.
   private static let nameServer: Value = [
     "metadata": ["labels": ["k8s-app": "kube-dns"]],
     "spec": [

@@ -1,9 +1,10 @@
 import KubeAPI
 import KubeClient
 
-/// Tells on a network policy that was just written what it names in vain. The nodes' proxies enforce it.
+/// Records warning events on a new or changed network policy for selectors and ports that match nothing. Enforcing the
+/// policy is the job of the nodes' proxies.
 struct NetworkPolicyController: Sendable {
-  /// How long the pods and namespaces that are applied together with a policy have to appear.
+  /// The delay before a policy is checked, so that pods and namespaces that are applied with it have time to appear.
   private static let grace = Duration.seconds(3)
   private static let networkPolicies = ResourceType(
     GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "NetworkPolicy"), plural: "networkpolicies",

@@ -13,7 +13,7 @@ public struct PodCIDRAllocator: Sendable {
   public let cluster: CIDR
   /// The prefix length of a pod CIDR.
   public let prefixLength: Int
-  /// The addresses of services, of which no pod may have one; nil for unknown.
+  /// The service CIDR, which no pod CIDR may overlap; nil if it is unknown.
   public let services: CIDR?
 
   /// - Returns: nil where no CIDR of that length fits into `cluster`.
@@ -34,7 +34,7 @@ public struct PodCIDRAllocator: Sendable {
     var next = cluster.firstBlock(prefixLength: prefixLength)
     while let block = next {
       guard let other = blocks.contains(block) ? block : otherSizes.first(where: block.overlaps) else { return block }
-      // Behind what is in the way, however large it is.
+      // Skip past the overlapping CIDR, which may be larger than one block.
       next = cluster.block(
         behind: other.prefixLength < prefixLength ? other : block, prefixLength: prefixLength)
     }
@@ -51,11 +51,11 @@ struct PodCIDRController: Sendable {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
     let given = AssignedCIDRs()
-    // One at a time: each must know what the one before got.
+    // A single worker, because each assignment must see the previous one.
     reconciler = Reconciler(name: "node-blocks", queue: queue, workers: 1, log: context.log) { key in
       guard let node = context.informer(.nodes).get(key) else {
         given.forget(key.name)
-        // Its CIDR is free for the nodes that wait.
+        // The deleted node's CIDR is free now, so requeue the nodes that still lack one.
         for node in context.informer(.nodes).list() where node["spec"]["podCIDR"].isEmpty { queue.add(ObjectKey(node)) }
         return
       }
@@ -89,8 +89,8 @@ struct PodCIDRController: Sendable {
           "spec": ["podCIDR": Value(blocks[0].description), "podCIDRs": .array(blocks.map { Value($0.description) })],
         ])
     } catch let error as StatusError where [404, 409, 422].contains(error.code) {
-      // It has gone, or has one: brought in the meantime, or given by an earlier try of which no answer came. That is
-      // taken, though the cache doesn't show it yet.
+      // The node is gone, or already has a pod CIDR: it set its own meanwhile, or an earlier attempt succeeded but its
+      // response was lost. Record that CIDR as taken, because the cache doesn't show it yet.
       let now = try await context.client.list(.nodes, fieldSelector: "metadata.name=\(key.name)")["items"][0]
       given.note(CIDR.allAssigned(to: now), key.name)
     }

@@ -3,7 +3,7 @@ import KubeClient
 
 /// A host port wins over everything else at that port of its node: a Service, and a process that listens there.
 extension PodView {
-  /// The ports, as `80/TCP`, that the node's packet filter leads to this pod, each with its `hostIP`.
+  /// The ports, as `80/TCP`, that the node's packet filter forwards to this pod, each with its `hostIP`.
   var translatedPorts: [(port: String, address: String)] {
     let ports = hostPorts
     // A pod on the node's network listens like any other process.

@@ -5,7 +5,7 @@ import KubeClient
 struct LoadBalancerController: Sendable {
   private let reconciler: Reconciler<Int>
 
-  /// Nodes join by the thousand, and each plan reads them all.
+  /// The delay that batches node changes: thousands of nodes may join at once, and each plan reads all nodes.
   private static let nodeBatching = Duration.milliseconds(250)
   private static let concerned: String = "load balancers and node ports"
 

@@ -3,7 +3,7 @@ import Primitives
 
 /// How Services of type LoadBalancer get the nodes' addresses.
 public struct LoadBalancerSettings: Sendable {
-  /// False where another controller is to serve them. What was given before is then taken back.
+  /// False if another controller is to serve these Services. Addresses that were already assigned are then withdrawn.
   public var isEnabled = true
   /// TCP ports at which the machines listen themselves: SSH, the store, the API server and the components.
   public var reservedPorts: Set<Int> = [22, 2_379, 2_380, 6_443, 10_250, 10_256, 10_257, 10_259]
@@ -13,10 +13,10 @@ public struct LoadBalancerSettings: Sendable {
 
 /// Decides which Service of type LoadBalancer gets which port of the nodes, and what its status says.
 ///
-/// All such Services share the nodes' addresses, so a port has one owner. Who holds a port keeps it, and a free one
-/// goes to the oldest Service that asks. A new Service gets all of its ports or none. One that is served goes on being
-/// served if a port that it adds is refused. A pod's host port wins over the Service on that pod's node; the status says
-/// so, and leaves out a node where no port is left.
+/// All such Services share the nodes' addresses, so a port has one owner. A Service keeps a port that it holds, and a
+/// free port goes to the oldest Service that asks for it. A new Service gets all of its ports or none. A Service that
+/// is already served stays served if a newly added port is refused. A pod's host port wins over the Service on that
+/// pod's node; the status says so, and leaves out a node where no port is left.
 ///
 /// The only record is a condition, written together with the addresses:
 ///
@@ -28,14 +28,14 @@ public struct LoadBalancerSettings: Sendable {
 /// Proxies serve the ports before the semicolon (`RuleSet`). Addresses in the status that the message doesn't name are
 /// another controller's, and that Service is left to it.
 struct LoadBalancerPlan {
-  /// A status to write, and what to tell of it.
+  /// A Service status to write, and the events to record for it.
   struct Change: Equatable {
-    /// With its new status.
+    /// The Service with its new status.
     var service: Value
     var isNewlyServed = false
-    /// Why a port is refused; nil where none is, or that was told before.
+    /// Why a port is refused; nil if no port is refused, or if the refusal was already reported.
     var refusal: String?
-    /// By port, the pod that the refusal names for it.
+    /// For each port lost to a host port, the pod that `refusal` names.
     var takers: [String: Value] = [:]
   }
 
@@ -44,7 +44,7 @@ struct LoadBalancerPlan {
 
   private(set) var changes: [Change] = []
 
-  /// Whether a Service wants a port of the nodes, holds one, or has a condition to lose.
+  /// Whether a Service wants a port of the nodes, holds one, or has a `NodeLoadBalancer` condition to remove.
   static func concerns(_ service: Value) -> Bool {
     ["LoadBalancer", "NodePort"].contains(service["spec"]["type"])
       || AnyObjectView(service).condition(conditionType) != nil
@@ -52,7 +52,7 @@ struct LoadBalancerPlan {
 
   /// - Parameters:
   ///   - slices: the EndpointSlices of a Service, by `namespace/name`.
-  ///   - pods: those with a host port, by `80/TCP`, in a fixed order.
+  ///   - pods: the pods with a given host port, such as `80/TCP`, in a fixed order.
   init(
     services: [Value], nodes: [Value], slices: (String) -> [Value], pods: (String) -> [Value],
     settings: LoadBalancerSettings, now: Timestamp
@@ -68,7 +68,8 @@ struct LoadBalancerPlan {
     for service in services {
       if settings.isEnabled, Self.isOwn(service) { own.append(service) } else { withdraw(from: service) }
     }
-    // Times are whole seconds. Within one, a Service that nobody has written to since has the revision of its creation.
+    // Creation times are whole seconds, so the resourceVersion breaks ties. For a Service that was never updated, that
+    // is the revision of its creation.
     func age(_ service: AnyObjectView) -> (String, Int64) {
       (service.object["metadata"]["creationTimestamp"].string ?? "", Int64(service.resourceVersion) ?? 0)
     }
@@ -112,7 +113,7 @@ struct LoadBalancerPlan {
 
   // MARK: Reading
 
-  /// As `80/TCP`.
+  /// The Service's ports, formatted as `80/TCP`.
   static func ports(_ service: AnyObjectView, _ field: String = "port") -> [String] {
     service.object["spec"]["ports"].elements.compactMap { port in
       port[field].int.map { "\($0)/\(port["protocol"].string ?? "TCP")" }
@@ -129,7 +130,8 @@ struct LoadBalancerPlan {
     return owners
   }
 
-  /// The ports and addresses that this controller has given, among other words; none where it has given nothing.
+  /// The words of the condition's message before the semicolon, which include the ports and addresses that this
+  /// controller has assigned. Empty if it has assigned nothing.
   static func grantedWords(_ service: AnyObjectView) -> Set<String> {
     guard let condition = service.condition(conditionType), condition["status"] == "True" else { return [] }
     let message = condition["message"].string ?? ""
@@ -149,16 +151,16 @@ struct LoadBalancerPlan {
       && !service.labels.has("service.kubernetes.io/service-proxy-name")
   }
 
-  /// None for a node that clients aren't to use.
+  /// The node's client addresses; empty if the node is excluded from load balancers.
   static func addresses(of node: NodeView) -> [String] { node.labels.has(excludedLabel) ? [] : node.clientAddresses }
 
-  /// Those of the Service's families, by node name.
+  /// The node addresses in the Service's IP families, by node name.
   private static func addresses(
     for service: AnyObjectView, _ nodes: [NodeView], _ slices: (String) -> [Value]
   ) -> [String: [String]] {
     var nodes = nodes
     if service.object["spec"]["externalTrafficPolicy"] == "Local" {
-      // The others drop what comes from outside.
+      // Keep only the nodes with a ready endpoint. The other nodes drop external traffic.
       let ready = slices(service.key).flatMap { $0["endpoints"].elements }.filter { $0["conditions"]["ready"] != false }
       let hosts = Set(ready.compactMap { $0["nodeName"].string })
       nodes = nodes.filter { hosts.contains($0.name) }

@@ -7,18 +7,19 @@ import Synchronization
 
 /// Carries out `AttachmentPlan`s. One volume is worked on by one worker at a time, and none waits for a driver.
 final class AttachDetachController: Sendable {
-  /// What the caches can't tell about a volume, by node.
+  /// Per-node state of a volume that the caches don't hold.
   private struct Memory {
     /// A VolumeAttachment was requested, and the cache hasn't shown it yet. It may exist even if the request failed.
     var requested: Set<String> = []
     var idleSince: [String: MonotonicTime] = [:]
-    /// The UIDs of attachments by name, whose deletion was sent and not answered.
+    /// The attachments whose delete request was sent but not answered: their UIDs, by name.
     var deleting: [String: String] = [:]
 
     var isEmpty: Bool { requested.isEmpty && idleSince.isEmpty && deleting.isEmpty }
   }
 
-  /// PersistentVolumes, and the nodes that have it attached, by `CSIVolumeID`; VolumeAttachments by PersistentVolume.
+  /// An index of PersistentVolumes by `CSIVolumeID`, of nodes by the `CSIVolumeID`s attached to them, and of
+  /// VolumeAttachments by PersistentVolume name.
   private static let byVolume: String = "volume"
   private let context: ControllerContext
   private let events: EventRecorder
@@ -144,7 +145,8 @@ final class AttachDetachController: Sendable {
   private func reconcile(_ id: CSIVolumeID) async throws {
     var memory = memories.withLock { $0[id] } ?? Memory()
     defer { memories.withLock { $0[id] = memory.isEmpty ? nil : memory } }
-    // Even if a pod needs the volume again: the first request may still arrive, and would detach it under that pod.
+    // Finish pending deletions even if a pod needs the volume again. The original request may still arrive, and would
+    // detach the volume while that pod uses it.
     try await finishDeletions(&memory)
     let volumes = context.informer(.volumes).list(index: Self.byVolume, id.description).map(VolumeView.init)
     var places = placements(of: id, volumes, including: memory.requested.union(memory.idleSince.keys))
@@ -195,7 +197,7 @@ final class AttachDetachController: Sendable {
   }
 
   private func report(_ id: CSIVolumeID, on name: String, _ place: AttachmentPlan.Placement) async throws {
-    // The cache may not show yet that this controller has deleted it.
+    // Read from the API server: the cache may not show yet that this controller has deleted the attachment.
     guard let attachment = try await fetch(.volumeAttachments, AttachmentPlan.name(of: id, on: name)),
       AttachmentPlan.isAttached(attachment),
       let node = try await fetch(.nodes, name).map({ NodeView($0.object) }), !node.hasAttached(id)
@@ -237,10 +239,11 @@ final class AttachDetachController: Sendable {
     }
   }
 
-  /// An attacher keeps a PersistentVolume by a finalizer, but only once it has begun to attach. An attachment that has
-  /// lost its volume before that belongs to no plan, and would block the same disk under another name.
+  /// Deletes a VolumeAttachment whose PersistentVolume is gone. The attacher protects a PersistentVolume with a
+  /// finalizer, but only once it starts to attach. An attachment that lost its volume before then is in no plan, and
+  /// would block the same disk under another PersistentVolume name.
   private func deleteIfOrphaned(_ name: String) async throws {
-    // Attachments with other names are somebody else's.
+    // This controller only creates attachments whose names start with `csi-`.
     guard name.hasPrefix("csi-"), let attachment = context.informer(.volumeAttachments).get(name: name),
       AnyObjectView(attachment).finalizers.isEmpty, attachment["status"]["attached"] != true,
       let volume = attachment["spec"]["source"]["persistentVolumeName"].string,

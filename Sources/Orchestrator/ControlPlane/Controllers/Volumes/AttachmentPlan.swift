@@ -2,7 +2,7 @@ import Crypto
 import KubeAPI
 import Primitives
 
-/// To which nodes one CSI volume is attached, and from which it is detached.
+/// Decides which nodes one CSI volume must be attached to or detached from.
 ///
 /// ## The problem
 /// A disk that two machines mount loses its data. It has to follow its pod all the same, also away from a dead node.
@@ -25,11 +25,11 @@ struct AttachmentPlan {
   enum Limits {
     /// How long a node that isn't ready has to unmount. Kubernetes' value.
     static let unmountTimeout: Duration = .seconds(360)
-    /// After this the pods are told that the attacher hasn't answered.
+    /// After this time, the pods get a warning that the attacher hasn't responded.
     static let attachTimeout: Duration = .seconds(120)
   }
 
-  /// What one node has to do with the volume.
+  /// The volume's state on one node.
   struct Placement {
     /// Nil where the Node object is gone.
     var node: NodeView?
@@ -44,7 +44,7 @@ struct AttachmentPlan {
     case attach(volume: String)
     /// Add the entry to `volumesAttached`.
     case report
-    /// Remove that entry, then the VolumeAttachment. Forced: though the volume may still be mounted.
+    /// Remove the `volumesAttached` entry, then the VolumeAttachment. `isForced`: the volume may still be mounted.
     case detach(isForced: Bool)
   }
 
@@ -52,7 +52,7 @@ struct AttachmentPlan {
   private(set) var steps: [String: Step] = [:]
   /// Why pods wait.
   private(set) var warnings: [(pod: PodView, message: String)] = []
-  /// When time alone may change the plan.
+  /// The delay after which a timeout may change the plan without any event.
   private(set) var checkAgainAfter: Duration?
 
   /// - Parameters:
@@ -106,7 +106,8 @@ struct AttachmentPlan {
 
   private mutating func checkAgain(after delay: Duration) { checkAgainAfter = min(checkAgainAfter ?? delay, delay) }
 
-  /// Names no pod of another namespace: whoever reads the event may not know those.
+  /// The reason in a Multi-Attach error. It names no pods of other namespaces, which the event's reader may not be
+  /// allowed to see.
   private static func conflict(of pod: PodView, with others: [PodView]) -> String {
     if others.isEmpty { return "Volume is already exclusively attached to one node and can't be attached to another" }
     let names = others.filter { $0.namespace == pod.namespace }.map(\.name).sorted()

@@ -7,7 +7,7 @@ struct AttributesClassController: Sendable {
   /// How often a deleted class that is in use is looked at.
   private static let interval: Duration = .seconds(2)
   private let client: APIClient
-  /// Not a shared one: all controllers wait for those, and API servers before 1.34 lack the kind.
+  /// Not a shared informer: all controllers wait for those to sync, and API servers before 1.34 lack this kind.
   private let classes: Informer
   private let reconciler: Reconciler<ObjectKey>
 

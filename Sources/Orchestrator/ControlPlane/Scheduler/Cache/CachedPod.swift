@@ -8,7 +8,7 @@ enum CachedPod {
     "name", "namespace", "uid", "resourceVersion", "labels", "ownerReferences", "creationTimestamp",
     "deletionTimestamp",
   ]
-  /// What scheduling other pods reads of a bound one.
+  /// The spec fields of a bound pod that are needed to schedule other pods.
   private static let spec = [
     "nodeName", "priority", "affinity", "topologySpreadConstraints", "overhead", "resources", "containers",
     "initContainers", "volumes",
@@ -18,9 +18,11 @@ enum CachedPod {
   ]
   private static let status = ["phase", "startTime"]
 
-  /// A pod without a node loses only its mounts, and what else of its containers and volumes decides nothing.
+  /// Trims a pod. A pending pod loses only its volume mounts, and the other container fields and volumes that don't
+  /// affect scheduling.
   ///
-  /// - Parameter interner: lets the pods of a template share their containers, and while they wait their whole spec.
+  /// - Parameter interner: lets the pods of a template share their containers, or their whole spec while they are
+  ///   pending.
   static func trim(_ pod: Value, interner: ValueInterner = ValueInterner()) -> Value {
     var spec = pod["spec"]
     for name in ["containers", "initContainers"] {

@@ -1,6 +1,7 @@
 import KubeAPI
 
-/// Spares a cycle the nodes that a pod's selectors rule out: a DaemonSet's pod, or one with a local volume, has one node.
+/// Lets a scheduling cycle skip the nodes that a pod's selectors rule out. A DaemonSet's pod, or a pod with a local
+/// volume, has only one candidate node.
 extension ClusterSnapshot {
   /// By slot, whether a node may be feasible; nil if nothing narrows the search.
   func candidates(for cycle: CycleState) -> [Bool]? {

@@ -9,13 +9,14 @@ import Primitives
 /// Each node has a slot, its place in flat arrays. A scheduling cycle reads those, and looks up no node by its name.
 public struct ClusterSnapshot: Sendable {
   enum Limits {
-    /// Node labels whose domains are kept. For any other, a cycle reads every node.
+    /// The maximum number of node labels whose topology domains are cached. For any other label, a cycle reads every
+    /// node.
     static let topologies = 32
   }
 
-  /// By slot. Those in `freeSlots` mean nothing.
+  /// By slot. The entries at `freeSlots` are stale.
   private(set) var infos: [NodeInfo] = []
-  /// By slot; always what `infos` says.
+  /// By slot; always consistent with `infos`.
   private(set) var usages: [NodeUsage] = []
   /// The slots of the known nodes, in the order of their names.
   private(set) var order: [NodeSlot] = []
@@ -32,24 +33,24 @@ public struct ClusterSnapshot: Sendable {
   var devices: DynamicResources?
   /// Free volumes that are meant for placed pods: the pod's uid, by the volume's name.
   private(set) var assumedVolumes: [String: String] = [:]
-  /// The same, by the pod's uid.
+  /// The inverse of `assumedVolumes`: volume names by pod uid.
   private var volumesOfPods: [String: [String]] = [:]
   /// The uids of the placed pods that have a claim, by its key.
   private var claimUsers: [String: Set<String>] = [:]
-  /// Pods that preemption made room for, by uid: where they are to go once it is there.
+  /// Pods that preemption made room for, by uid, each with its nominated node.
   private(set) var nominated: [String: PlacedPod] = [:]
-  /// Where each pod counts, by uid.
+  /// The placed pods and their nodes, by pod uid.
   private(set) var places: [String: PlacedPod] = [:]
-  /// How many of them have each priority.
+  /// The number of placed pods at each priority.
   private var priorities: [Int64: Int] = [:]
   private(set) var classes = EquivalenceClasses()
 
   public init() {}
 
-  /// A cluster as lists show it.
+  /// Builds a snapshot from listed objects.
   ///
-  /// - Parameter pods: those that are bound count on their nodes; those that room is kept for are noted; finished
-  ///   ones count nowhere.
+  /// - Parameter pods: bound pods count on their nodes, pods with a `nominatedNodeName` are recorded as nominated, and
+  ///   finished pods are ignored.
   public init(nodes: [Value], pods: [Value], namespaces: [Value], storage: PodStorage = PodStorage()) {
     self.storage = storage
     for node in nodes { set(node: NodeView(node)) }
@@ -128,7 +129,7 @@ public struct ClusterSnapshot: Sendable {
 
   // MARK: Pods
 
-  /// Counts a pod on a node, and no longer where it counted before.
+  /// Places a pod on a node, replacing its previous placement.
   public mutating func place(_ pod: PodView, on node: String) {
     // Most changes are of the status, and leave the pod in its classes.
     let kept: [EquivalenceClasses.ID]? = places[pod.uid].flatMap {
@@ -143,7 +144,7 @@ public struct ClusterSnapshot: Sendable {
     infos[slot].add(placed)
     usages[slot] = NodeUsage(infos[slot])
     if kept != nil { return }
-    // Its siblings will name the same.
+    // Cache the pod's topologies, because the other replicas of its template will use the same keys.
     for key in pod.topologyKeys where topologies[key] == nil && topologies.count < Limits.topologies {
       topologies[key] = topology(key)
     }
@@ -189,7 +190,7 @@ public struct ClusterSnapshot: Sendable {
   /// Whether any placed pod has a lower priority.
   func hasPods(below priority: Int64) -> Bool { priorities.keys.contains { $0 < priority } }
 
-  /// Keeps room on a node for a pod, against pods of lower priority; on none where `node` is nil.
+  /// Reserves room on a node for a pod, against pods of lower priority. A nil `node` clears the nomination.
   public mutating func nominate(_ pod: PodView, for node: String?) {
     nominated[pod.uid] = node.map { PlacedPod(pod, on: $0) }
   }
@@ -214,14 +215,14 @@ public struct ClusterSnapshot: Sendable {
     }
   }
 
-  /// Whether a pod on any node has a claim.
+  /// Whether any other placed pod uses the claim.
   func isUsed(_ claim: VolumeClaimView, byOthersThan pod: PodView) -> Bool {
     claimUsers["\(claim.namespace)/\(claim.name)"]?.contains { $0 != pod.uid } == true
   }
 }
 
 extension PodView {
-  /// Those of its spread constraints and pod affinity terms.
+  /// The topology keys of the pod's spread constraints and pod affinity terms.
   fileprivate var topologyKeys: [String] {
     let spread = object["spec"]["topologySpreadConstraints"].elements.compactMap { $0["topologyKey"].string }
     if object["spec"]["affinity"].isNull { return spread }

@@ -19,14 +19,15 @@ struct DisruptionBudgets: Sendable {
     statuses.removeValue(forKey: key)
   }
 
-  /// Parts the pods that budgets wouldn't let go if all of these went, in this order: each spends of what is allowed.
+  /// Splits the pods into those whose eviction would violate a budget, and the rest. It assumes that all are evicted in
+  /// the given order, each using up one allowed disruption.
   func partition(_ pods: [PlacedPod]) -> (protected: [PlacedPod], others: [PlacedPod]) {
     var spent: [String: Int64] = [:]
     var parts: (protected: [PlacedPod], others: [PlacedPod]) = ([], [])
     for pod in pods {
       var isProtected: Bool = false
       for key in selectors.matching(pod.view.labels, in: pod.view.namespace) {
-        // A granted eviction is spent already.
+        // A pod in `disruptedPods` has already been subtracted from the budget.
         guard let status: Value = statuses[key], status["disruptedPods"][pod.view.name].isNull else { continue }
         spent[key, default: 0] += 1
         if spent[key, default: 0] > status["disruptionsAllowed"].integer ?? 0 { isProtected = true }

@@ -1,7 +1,7 @@
 import KubeAPI
 import Primitives
 
-/// Placed pods that affinity terms and spread constraints can't tell apart, counted by node.
+/// A group of placed pods that are identical for affinity terms and spread constraints, counted by node.
 struct EquivalenceClass: Sendable {
   let id: EquivalenceClasses.ID
   let namespace: String
@@ -57,13 +57,13 @@ struct EquivalenceClasses: Sendable {
   private static let ordinalLabels: [String] = [
     "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index", "batch.kubernetes.io/job-completion-index",
   ]
-  /// In the indexes, it stands for all namespaces.
+  /// The namespace key that stands for all namespaces in the indexes.
   private static let anywhere: String = "*"
 
   private var classes: [ID: EquivalenceClass] = [:]
   private var byTraits: [String: ID] = [:]
   private var byOwner: [String: Set<ID>] = [:]
-  /// Each pod counts once in either index.
+  /// Each pod is counted exactly once in each of these two indexes.
   private var bySharedLabels: LabelIndex<ID> = LabelIndex()
   private var byAllLabels: LabelIndex<ID> = LabelIndex()
   private var terms: SelectorIndex<TermID> = SelectorIndex()
@@ -71,12 +71,12 @@ struct EquivalenceClasses: Sendable {
 
   var all: Dictionary<ID, EquivalenceClass>.Values { classes.values }
 
-  /// Those that one controller made.
+  /// The classes of the pods that one controller owns.
   func owned(by uid: String) -> [EquivalenceClass] { byOwner[uid, default: []].compactMap { classes[$0] } }
 
-  /// Those that all of some selectors match.
+  /// The classes that match all of the selectors.
   ///
-  /// - Parameter namespace: nil for all.
+  /// - Parameter namespace: nil for all namespaces.
   func matching(_ selectors: [LabelSelector], in namespace: String?) -> [EquivalenceClass] {
     (Self.namesOrdinal(selectors) ? byAllLabels : bySharedLabels)
       .candidates(for: selectors.first ?? .everything, in: namespace ?? Self.anywhere)
@@ -87,13 +87,13 @@ struct EquivalenceClasses: Sendable {
     selectors.contains { $0.requirements.contains { ordinalLabels.contains($0.key) } }
   }
 
-  /// Those with an affinity or anti-affinity term that may select a pod.
+  /// The classes with an affinity or anti-affinity term that may select the pod.
   func withTerms(for pod: PodView) -> [EquivalenceClass] {
     Set([pod.namespace, Self.anywhere].flatMap { terms.matching(pod.labels, in: $0) }.map(\.owner))
       .compactMap { classes[$0] }
   }
 
-  /// All that decides a pod's classes.
+  /// The pod's fields that determine its classes.
   static func traits(of pod: PodView) -> Value {
     let affinity: Value = pod.object["spec"]["affinity"]
     return [
@@ -106,7 +106,7 @@ struct EquivalenceClasses: Sendable {
   ///
   /// - Returns: its classes, for `remove`.
   mutating func add(_ pod: PodView, on slot: NodeSlot) -> [ID] {
-    // `matchLabelKeys` would make a term depend on the pod's number.
+    // Keep the ordinal labels if one of the pod's own terms selects by them, as it can with `matchLabelKeys`.
     guard Self.ordinalLabels.contains(where: pod.labels.has),
       !Self.namesOrdinal(PodAffinityTerm.all(of: pod).map(\.labels))
     else { return [add(pod, on: slot, isShared: true, hasAllLabels: true)] }

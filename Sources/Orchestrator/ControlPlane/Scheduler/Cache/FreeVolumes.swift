@@ -7,7 +7,7 @@ struct FreeVolumes: Sendable {
     let volume: VolumeView
     let name: String
     let capacity: Quantity
-    /// All that a claim without a selector asks of a volume, as JSON.
+    /// The volume's fields that a claim without a selector is matched against, as JSON.
     let traits: String
     /// The values of the host label that its node affinity lists; nil if other nodes may reach it.
     fileprivate let hosts: Set<String>?
@@ -32,7 +32,7 @@ struct FreeVolumes: Sendable {
 
     fileprivate func isBefore(_ other: Entry) -> Bool { (capacity, name) < (other.capacity, other.name) }
 
-    /// - Parameter node: one under whose host the entry was found.
+    /// - Parameter node: a node whose hostname label was used to look up this entry.
     fileprivate func isReachable(from node: NodeView) -> Bool { isHostEnough || volume.isReachable(from: node) }
 
     fileprivate var groups: [Group] {

@@ -6,7 +6,7 @@ typealias NodeSlot = Int
 /// A node and the pods on it.
 public struct NodeInfo: Sendable {
   public let name: String
-  /// Null where pods name a node that isn't known, or no longer.
+  /// The Node; null if pods refer to a node that isn't known yet or was deleted.
   public private(set) var object = NodeView(.null)
   /// The requests of all pods on the node.
   public private(set) var requested = ResourceAmounts()
@@ -64,7 +64,7 @@ public struct NodeInfo: Sendable {
 
 /// Millicores and bytes: the two resources that nearly every pod requests.
 struct ComputeResources: Sendable, Hashable {
-  /// Amounts are cut off here, so that a hundred times the sum of two fits an integer.
+  /// The cap on amounts, chosen so that 100 times the sum of two amounts fits in an Int64.
   fileprivate static let most = Int64.max / 256
 
   fileprivate(set) var cpu: Int64
@@ -76,7 +76,7 @@ struct ComputeResources: Sendable, Hashable {
     memory = min(amounts["memory"].value, Self.most)
   }
 
-  /// Rounds down, and stays below a request that was cut off.
+  /// Rounds down, and stays below the cap so that a capped request never fits.
   init(allocatable amounts: ResourceAmounts) {
     cpu = Int64(min(amounts["cpu"].nanoUnits / 1_000_000, Int128(Self.most - 1)))
     memory = Int64(min(amounts["memory"].nanoUnits / 1_000_000_000, Int128(Self.most - 1)))

@@ -8,7 +8,7 @@ final class PlacedPod: Sendable {
   let priority: Int64
   let requests: ResourceAmounts
   let compute: ComputeResources
-  /// Its creation time, until it has started.
+  /// The pod's start time, or its creation time if it hasn't started.
   let startTime: Timestamp
   /// None for a nominated pod.
   let classes: [EquivalenceClasses.ID]

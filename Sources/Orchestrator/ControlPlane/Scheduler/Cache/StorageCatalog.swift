@@ -1,9 +1,10 @@
 import KubeAPI
 import KubeClient
 
-/// Looks up the cluster's storage objects for the filters that depend on CSI drivers. Only pods with claims ask.
+/// Looks up the cluster's storage objects for the filters that depend on CSI drivers. It is used only for pods with
+/// claims.
 public struct StorageCatalog: Sendable {
-  /// The kinds that it is asked for.
+  /// The kinds that the catalog must provide.
   public static let types: [ResourceType] = [
     .volumeClaims, .volumes, .storageClasses, .csiNodes, .csiDrivers, .storageCapacities, .volumeAttachments,
   ]
@@ -23,7 +24,7 @@ public struct StorageCatalog: Sendable {
 }
 
 extension StorageCatalog {
-  /// A catalog of lists.
+  /// A catalog backed by lists of objects.
   public init(_ objects: [ResourceType: [Value]] = [:]) { self.init(objects, key: ObjectKey.init) { $0 } }
 
   /// A catalog of lists whose items are parsed when they are asked for.

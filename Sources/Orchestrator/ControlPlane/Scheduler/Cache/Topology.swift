@@ -18,7 +18,7 @@ struct Topology: Sendable {
   @inline(__always)
   func domain(of slot: NodeSlot) -> Int? { slot < domains.count && domains[slot] >= 0 ? Int(domains[slot]) : nil }
 
-  /// - Parameter value: of the node's label; nil where it has none.
+  /// - Parameter value: the value of the node's label; nil if the node lacks the label.
   mutating func set(_ value: String?, of slot: NodeSlot) {
     if let old = domain(of: slot) {
       if members[old].value == value { return }

@@ -10,7 +10,7 @@ import Synchronization
 /// that lacks or forbids these kinds is not asked.
 final class ClaimBinder: Sendable {
   private enum Limits {
-    /// How long after a pod's creation a missing claim is no news: the controller is still making it.
+    /// How long after a pod's creation a missing claim isn't reported, because the controller is still creating it.
     static let claimGrace: Duration = .seconds(3)
     static let settleInterval: Duration = .seconds(5)
   }
@@ -68,7 +68,7 @@ final class ClaimBinder: Sendable {
     }
   }
 
-  /// The pod is bound, gone, or to be decided again.
+  /// Drops the plan of a pod that is bound, deleted, or about to be scheduled again.
   func forget(_ pod: PodView) { inventory.withLock { if !$0.plans.isEmpty { $0.assume(nil, for: pod) } } }
 
   // MARK: Allocating and reserving
@@ -81,7 +81,8 @@ final class ClaimBinder: Sendable {
     guard let node: NodeView = node().map(NodeView.init) else { return false }
     for (index, planned) in (plan.toReserve + plan.toAllocate).enumerated() {
       guard var claim: ResourceClaimView = try await current(planned) else { return false }
-      // With its reservation the pod may be bound already, by an attempt whose answer was lost.
+      // Don't give up on a terminating claim that is reserved for the pod: an earlier attempt whose response was lost
+      // may have bound the pod already.
       if claim.isBeingDeleted, !claim.isReserved(for: pod) { return false }
       if !claim.isAllocated {
         guard index >= plan.toReserve.count, try await allocate(&claim, planned.allocation, for: pod) else {
@@ -108,7 +109,7 @@ final class ClaimBinder: Sendable {
     if let found {
       guard found.controllerUID == planned.controllerUID else { return nil }
       if found.requests == planned.requests { return found }
-      // It was made for a node that serves other resources by DRA.
+      // The existing claim was created for another node, where DRA serves a different set of resources.
       if !found.isAllocated { try await client.delete(.resourceClaims, unchanged: found.object) }
       return nil
     }
@@ -129,7 +130,8 @@ final class ClaimBinder: Sendable {
     return true
   }
 
-  /// A patch doesn't conflict with the other pods of a shared claim. Its answer shows the allocation that counts.
+  /// Adds the reservation with a patch, which doesn't conflict with writes for other pods that share the claim. The
+  /// response shows the claim's actual allocation.
   private func reserve(_ claim: ResourceClaimView, for pod: PodView) async throws -> Value {
     let entry: Value = ResourceClaimView.reservation(for: pod)
     do {
@@ -137,15 +139,15 @@ final class ClaimBinder: Sendable {
         .resourceClaims, namespace: claim.namespace, name: claim.name, .strategicMerge,
         ["metadata": ["uid": Value(claim.uid)], "status": ["reservedFor": [entry]]], subresource: "status")
     } catch let error as StatusError where error.code == 422 {
-      // The claim has changed, which an update reports as a conflict. Or kube-apiserver has sorted the keys of a
-      // driver's parameters while it patched, and takes that for a change of the allocation.
+      // Retry with an update. Either the claim has changed, which the update reports as a conflict, or kube-apiserver
+      // sorted the keys of a driver's parameters while patching and mistook that for a changed allocation.
       var object: Value = claim.object
       object["status"]["reservedFor"].append(entry)
       return try await client.update(.resourceClaims, object, subresource: "status")
     }
   }
 
-  /// It doesn't send the spec, in which kube-apiserver compares a driver's parameters byte by byte.
+  /// Uses a patch to avoid sending the spec, in which kube-apiserver compares a driver's parameters byte by byte.
   private func setFinalizers(_ finalizers: [String], of claim: ResourceClaimView) async throws -> Value {
     try await client.patch(
       .resourceClaims, namespace: claim.namespace, name: claim.name, .merge,
@@ -176,7 +178,7 @@ final class ClaimBinder: Sendable {
             write.claim.finalizers.filter { $0 != ResourceClaimView.finalizer }, of: write.claim)
         }
       } catch {
-        // A claim that came and went between two lists leaves no trace in the cache.
+        // The cache never sees a claim that was created and deleted between two lists, so ask the API server.
         let isGone: Bool? =
           try? await client.find(.resourceClaims, namespace: write.claim.namespace, name: write.claim.name) == .none
         if isGone == true { inventory.withLock { $0.close(write) } }

@@ -6,9 +6,10 @@ import KubeCEL
 struct DeviceAllocator {
   /// Work is counted in CEL's cost units and in comparisons of two devices, so a decision doesn't depend on a clock.
   enum Limits {
-    /// What every node gets, so that hard nodes don't keep a pod from an easy one.
+    /// The work budget that every node gets, so that expensive searches on some nodes can't keep a pod off an easy
+    /// node.
     static let workPerNode: Int = 10_000
-    /// What all nodes together may take beyond that. One node may take half of what is left.
+    /// The additional budget that all nodes share. One node may use half of the remainder.
     static let extraWork: Int = 2_000_000
   }
 
@@ -23,13 +24,13 @@ struct DeviceAllocator {
 
   private let inventory: DeviceInventory
   private var compiled: [String: DeviceSelector] = [:]
-  /// Requests share their class's selectors, and nodes share network-attached devices.
+  /// Cached selector results: requests share their class's selectors, and nodes share network-attached devices.
   private var matches: [Match: Result<Bool, EvaluationError>] = [:]
-  /// Shared failures with this pod's claims named.
+  /// Cached failures from `DeviceAnswers`, rewritten with the names of this pod's claims.
   private var namedFailures: [[AllocationFailure.Shortage]: AllocationFailure] = [:]
   private var picksByNode: [String: [DeviceSearch.Pick]] = [:]
   private var extraWork: Int = Limits.extraWork
-  /// What is left for the current node.
+  /// The remaining work budget for the current node.
   private var budget: Int = 0
 
   init(_ inventory: DeviceInventory) { self.inventory = inventory }
@@ -74,13 +75,13 @@ struct DeviceAllocator {
       }
     }
     if case .failure(let failure) = answer, failure.isFatal { return answer }
-    // Only a search within the node's own budget ends alike for every pod.
+    // Cache the result only if the search stayed within `workPerNode`. Only then is it the same for every pod.
     if extraWork == workBefore, budget > 0 { shared?.add(answer, for: specs) }
     return answer
   }
 
   mutating func allocate(_ wanted: [Wanted], on node: NodeView) throws(AllocationFailure) -> [DeviceSearch.Pick] {
-    // A second search might find the budget spent.
+    // Reuse the earlier result, because a second search might run out of budget.
     if let picks: [DeviceSearch.Pick] = picksByNode[node.name] { return picks }
     let picks: [DeviceSearch.Pick] = try search(wanted.map(\.requests), on: node)
     picksByNode[node.name] = picks
@@ -154,7 +155,7 @@ struct DeviceAllocator {
     return offer
   }
 
-  /// What keeps a request from a device, whatever else is chosen.
+  /// Why the request can't have this device, regardless of which other devices are chosen; nil if it can.
   private func obstacle(to device: Device, in pool: DevicePool, for request: DeviceRequest) -> String? {
     if !request.hasAdminAccess, inventory.isHeld(device.id) { return "are in use" }
     if pool.hasRepeatedNames { return "are in a pool that repeats a device name" }

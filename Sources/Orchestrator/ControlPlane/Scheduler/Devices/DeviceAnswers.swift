@@ -1,11 +1,11 @@
 import KubeAPI
 import Synchronization
 
-/// Whether recent claims fit one node's devices, so that the pods of one template share a search.
+/// Caches whether recent claims fit one node's devices, so that the pods of one template share a search.
 ///
 /// The answers hold for one state of the classes and of these devices. `DeviceInventory` replaces the object at a change.
 final class DeviceAnswers: Sendable {
-  /// The sum of the chosen subrequests' places, or a failure that names the claims of the pod that searched.
+  /// The result of `DeviceAllocator.rank`. A failure contains the claim names of the pod that ran the search.
   typealias Answer = Result<Int, AllocationFailure>
 
   private static let capacity: Int = 8

@@ -23,9 +23,9 @@ import Primitives
 struct DeviceInventory: Sendable {
   /// A write of a claim's status whose result the cache doesn't show yet.
   struct OpenWrite: Sendable {
-    /// As it is sent, with the resource version that it replaces.
+    /// The claim as it is sent, with the resource version that it replaces.
     let claim: ResourceClaimView
-    /// It gives up a reservation or an allocation. Otherwise it allocates.
+    /// True if the write gives up a reservation or an allocation; false if it allocates.
     let isRelease: Bool
   }
 
@@ -89,7 +89,8 @@ struct DeviceInventory: Sendable {
     poolsByNode[node, default: []].union(poolsByNode["", default: []]).sorted().compactMap { pools[$0] }
   }
 
-  /// Nil if any device may be reached from several nodes: an answer then depends on labels, and its cost on other nodes.
+  /// The cache of search results for a node. Nil if any device in the cluster is reachable from several nodes: a result
+  /// then depends on node labels, and its cost depends on the searches for other nodes.
   func answers(for node: String) -> DeviceAnswers? {
     poolsByNode[""] == nil ? answersByNode[node] ?? answersWithoutDevices : nil
   }
@@ -110,7 +111,8 @@ struct DeviceInventory: Sendable {
     }
   }
 
-  /// The claim with the allocation that is on its way to it. Pods that share the claim must plan with the same one.
+  /// The claim with its planned or in-flight allocation, if there is one. Pods that share the claim must plan with that
+  /// same allocation.
   func expected(_ claim: ResourceClaimView) -> ResourceClaimView? {
     planned[claim.uid]?.claim
       ?? openWrites[ObjectKey(claim.object)].flatMap { $0.claim.uid == claim.uid ? $0.claim : nil }

@@ -6,10 +6,10 @@ import KubeCEL
 final class Device: Sendable {
   let id: DeviceID
   let object: Value
-  /// Has `nodeName`, `nodeSelector` or `allNodes`: the slice's spec, or the device itself.
+  /// The object that holds `nodeName`, `nodeSelector` or `allNodes`: the slice's spec, or the device itself.
   let location: Value
   let variable: Datum
-  /// What a partition takes of the counters that it shares with others, by `driver/pool/set/counter`.
+  /// The amounts of shared counters that this partition consumes, by `driver/pool/set/counter`.
   let consumption: [(counter: String, amount: Quantity)]
 
   init(_ object: Value, in slice: ResourceSliceView) {
@@ -20,7 +20,7 @@ final class Device: Sendable {
     consumption = slice.counters(in: object["consumesCounters"], namedBy: "counterSet")
   }
 
-  /// - Parameter name: with its domain, which the slice may leave out if it is the driver's.
+  /// - Parameter name: the attribute's name with its domain. The slice may omit the domain if it is the driver's name.
   func attribute(_ name: String) -> Value? {
     let short: String = String(name.dropFirst(name.hasPrefix(id.driver + "/") ? id.driver.count + 1 : 0))
     return object["attributes"].find(name) ?? object["attributes"].find(short)
@@ -32,7 +32,7 @@ struct DevicePool: Sendable {
   private typealias Slice = (view: ResourceSliceView, devices: [Device])
 
   private var slices: [String: Slice] = [:]
-  /// Those of the highest generation, in the order of their names.
+  /// The slices of the highest pool generation, sorted by name.
   private var current: [Slice] = []
   private(set) var hasRepeatedNames: Bool = false
 
@@ -61,7 +61,8 @@ struct DevicePool: Sendable {
     }
   }
 
-  /// What the held devices leave of the shared counters. An incomplete pool has none: a missing slice may consume them.
+  /// The shared counters minus the consumption of held devices. An incomplete pool has no free counters, because
+  /// devices in a missing slice may consume them.
   func freeCounters(isHeld: (DeviceID) -> Bool) -> [String: Quantity] {
     var free: [String: Quantity] = [:]
     for (slice, _) in current where isComplete {

@@ -5,7 +5,7 @@ import KubeCEL
 struct AllocationFailure: Error, Equatable {
   /// Why one alternative of a request can't be met even alone.
   struct Shortage: Hashable {
-    /// The claim's place among those that are allocated together.
+    /// The claim's index among the claims that are allocated together.
     let claim: Int
     var claimName: String
     let request, cause: String
@@ -14,11 +14,11 @@ struct AllocationFailure: Error, Equatable {
   let reason: String
   /// The fault is in the claim or its class, so the pod must not go to another node either.
   var isFatal: Bool = false
-  /// What `reason` is made of, if it names a claim and isn't fatal.
+  /// The shortages that `reason` was built from, if it names a claim and isn't fatal.
   var shortages: [Shortage] = []
 
   static func fatal(_ reason: String) -> AllocationFailure { AllocationFailure(reason: reason, isFatal: true) }
-  /// Kubernetes' words, followed by the cause.
+  /// A failure with Kubernetes' message, followed by the cause.
   static func unmet(_ cause: String) -> AllocationFailure {
     AllocationFailure(reason: "cannot allocate all claims (\(cause))")
   }
@@ -45,15 +45,15 @@ final class DeviceRequest: Sendable {
   let name: String
   let object: Value
   let deviceClass: DeviceClassView
-  /// Nil for all matching devices.
+  /// The number of devices to allocate; nil for all matching devices.
   let count: Int?
   let hasAdminAccess: Bool
-  /// Those of the class come first. The origin is for errors.
+  /// The selectors, with the DeviceClass's first. `origin` identifies a selector in error messages.
   let selectors: [(selector: DeviceSelector, origin: String)]
   /// The claim's constraints that apply, with their places in its list.
   let constraints: [(index: Int, attribute: String, isDistinct: Bool)]
 
-  /// - Parameter compiled: selectors by their source.
+  /// - Parameter compiled: a cache of compiled selectors, by CEL expression.
   init(
     _ object: Value, named name: String, of claim: ResourceClaimView, classes: [String: DeviceClassView],
     compiled: inout [String: DeviceSelector]
@@ -110,7 +110,7 @@ extension ResourceClaimView {
       allocation["devices"]["results"].append(result)
       if requests.last !== request { requests.append(request) }
     }
-    // Drivers let later entries override earlier ones.
+    // The class's configuration comes before the claim's, because drivers let later entries override earlier ones.
     for request in requests {
       let users: [String] = requests.filter { $0.deviceClass.name == request.deviceClass.name }.map(\.name)
       for var entry in request.deviceClass.object["spec"]["config"].elements where users.first == request.name {

@@ -18,7 +18,7 @@ struct DeviceSearch {
   }
 
   struct Pick {
-    /// The claim's place among those that are allocated together.
+    /// The claim's index among the claims that are allocated together.
     let claim: Int
     let request: DeviceRequest
     let device: Device
@@ -28,7 +28,7 @@ struct DeviceSearch {
     let attributes: [(constraint: Int, value: Value, isDistinct: Bool)]
   }
 
-  /// What a node offers one alternative of a request.
+  /// A node's candidate devices for one alternative of a request.
   struct Offer {
     var count: Int = 1
     var candidates: [Pick] = []
@@ -80,7 +80,7 @@ struct DeviceSearch {
     return false
   }
 
-  /// - Parameter checked: how many of `picks` the candidates are known to agree with.
+  /// - Parameter checked: how many of `picks` the candidates were already checked against for compatibility.
   private mutating func choose(
     _ count: Int, of candidates: ArraySlice<Pick>, for request: Int, since checked: Int
   ) throws(AllocationFailure) -> Bool {

@@ -2,7 +2,7 @@ import KubeAPI
 
 /// The claim that stands for a pod's extended resources on a node where DRA drivers serve them. Source: KEP-5004.
 struct ExtendedResourceClaim: Sendable {
-  /// Not created yet.
+  /// The claim to create. It doesn't exist in the API server yet.
   let claim: ResourceClaimView
   /// The pod's `status.extendedResourceClaimStatus`, which gives each container its requests.
   let podStatus: Value
@@ -43,10 +43,10 @@ struct ExtendedResourceClaim: Sendable {
     podStatus = ["resourceClaimName": metadata["name"], "requestMappings": .array(mappings)]
   }
 
-  /// For each container, the count of its own request, and the containers whose requests it uses.
+  /// For each container: the device count of its own request, and the indexes of the containers whose requests it uses.
   ///
-  /// An init container borrows from the containers that start after it. What init containers need beyond that is one
-  /// request, which they use in turn.
+  /// An init container reuses the devices of the containers that start after it. Any further devices that init
+  /// containers need go into one request, which they use in turn.
   private static func shares(of resource: String, in pod: PodView) -> [(own: Int64, sources: [Int])] {
     let containers: [Value] = pod.initContainers + pod.containers
     var lacking: [Int64] = containers.map { $0["resources"]["requests"][resource].quantity?.value ?? 0 }

@@ -26,7 +26,7 @@ public final class DynamicResources: Sendable {
   /// The API's bound on `reservedFor`.
   private static let mostConsumers: Int = 256
 
-  /// What keeps the pod from every node.
+  /// The reason why no node can take the pod, if there is one.
   let obstacle: String?
   private let pod: PodView
   private let inventory: DeviceInventory
@@ -47,7 +47,8 @@ public final class DynamicResources: Sendable {
         && version().has(.draExtendedResource)
   }
 
-  /// For explanations. It lists nothing for a pod that needs no devices.
+  /// Lists the device objects and builds the filter, for an `Explanation`. It makes no requests for a pod that needs no
+  /// devices.
   public static func read(
     for pod: PodView, version: KubernetesVersion, list: @Sendable (ResourceType) async throws -> [Value]
   ) async -> DynamicResources? {
@@ -117,7 +118,8 @@ public final class DynamicResources: Sendable {
     return claim
   }
 
-  /// A node whose device plug-in offers the resource serves it that way.
+  /// Whether DRA provides an extended resource on a node. A device plugin that advertises the resource there takes
+  /// precedence.
   func serves(_ resource: String, on node: NodeInfo) -> Bool {
     classes[resource] != nil && node.allocatable[resource].isZero
   }
@@ -153,7 +155,7 @@ public final class DynamicResources: Sendable {
     if case .failure(let failure) = rank(on: node) { failure } else { nil }
   }
 
-  /// The plan for the claims that have their devices, and the claims that still want some on a node.
+  /// The plan for the claims that already have devices, and the claims that still need devices on this node.
   private func demand(on node: NodeInfo, _ allocator: inout DeviceAllocator) throws(AllocationFailure)
     -> (settled: DevicePlan, wanted: [DeviceAllocator.Wanted])
   {
@@ -180,10 +182,10 @@ public final class DynamicResources: Sendable {
     return (plan, wanted)
   }
 
-  /// The claims of a pod that fits nowhere, as they are to be written: the pod gives up its reservations, and a claim
-  /// that then has no consumer is deallocated. So is an unused claim that keeps the pod from a node.
+  /// The claim updates to write for an unschedulable pod. The pod gives up its reservations, and a claim that then has
+  /// no consumer is deallocated. An unused claim that keeps the pod off a node is deallocated too.
   ///
-  /// - Parameter nodes: those that rejected the pod only as `unavailable`.
+  /// - Parameter nodes: the nodes that rejected the pod only with `unavailable`.
   func releases(blocking nodes: [NodeView]) -> [ResourceClaimView] {
     Set(pod.resourceClaimNames + [ExtendedResourceClaim.name(for: pod)]).sorted().compactMap { name in
       guard let claim: ResourceClaimView = inventory.claims[ObjectKey(namespace: pod.namespace, name: name)],
@@ -197,7 +199,8 @@ public final class DynamicResources: Sendable {
   }
 }
 
-/// One of these ends each decision. Both let go of the inventory, which would otherwise be copied at its next change.
+/// Each scheduling decision ends with one of these two methods. Both drop the reference to the inventory, which would
+/// otherwise be copied on its next change.
 extension ClusterSnapshot {
   mutating func takeDevicePlan(on name: String) -> DevicePlan? {
     guard let devices: DynamicResources = devices.take(), let node: NodeInfo = node(named: name) else { return nil }

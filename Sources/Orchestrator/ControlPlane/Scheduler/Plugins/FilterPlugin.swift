@@ -27,7 +27,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     [.volumeRestrictions, .nodeVolumeLimits, .nodeDeclaredFeatures, .dynamicResources].contains(self)
   }
 
-  /// Whether the filter may reject a node that `NodeUsage.surelyAdmits` the pod.
+  /// Whether the filter may reject a node even if `NodeUsage.surelyAdmits` is true.
   func isNeeded(in cycle: CycleState) -> Bool {
     switch self {
     case .nodeUnschedulable, .taintToleration: false
@@ -47,7 +47,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
 
   /// Whether preemption could resolve the filter's rejection.
   ///
-  /// - Parameter reasons: the filter's own.
+  /// - Parameter reasons: the reasons that this filter returned.
   func isResolvable(_ reasons: [String]) -> Bool {
     switch self {
     case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding: false
@@ -58,7 +58,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     }
   }
 
-  /// Why not; several for a node that lacks several resources, none if the node would do.
+  /// The reasons why this filter rejects a node: several if the node lacks several resources, none if it passes.
   ///
   /// - Parameter changed: the node without the victims of a preemption.
   func reasons(against slot: NodeSlot, in cycle: CycleState, changed: NodeInfo? = nil) -> [String] {

@@ -10,7 +10,8 @@ struct InterPodAffinity {
 
   /// For each required affinity term: the pods that all of these terms select.
   private let required: [DomainCounts]
-  /// Whether the pod is the first of a group that wants to be together: that one has to go somewhere.
+  /// Whether the pod matches its own required terms and no placed pod does. The first pod of such a group must be
+  /// allowed to schedule somewhere.
   private let isFirst: Bool
   /// For each required anti-affinity term: the pods that it selects.
   private let antiAffinity: [DomainCounts]

@@ -49,7 +49,7 @@ struct NodeVolumeLimits {
   private func volumes(of pod: PodView) -> [Volume] {
     pod.claims.compactMap { _, name, _ in
       let claim = VolumeClaimView(catalog.object(.volumeClaims, namespace: pod.namespace, name))
-      // The claim's cache may be ahead of the volume's.
+      // The claim may name a volume that isn't cached yet. It then counts as a volume that is still to be provisioned.
       if !catalog.object(.volumes, claim.volumeName).isNull { return volume(named: claim.volumeName) }
       let provisioner = catalog.object(.storageClasses, claim.className)["provisioner"].string
       if provisioner == StorageClassView.noProvisioner { return nil }

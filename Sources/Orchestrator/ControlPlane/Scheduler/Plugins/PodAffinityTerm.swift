@@ -68,7 +68,7 @@ struct PodAffinityTerm: Sendable {
 
   /// Whether it selects pods with these labels in this namespace.
   ///
-  /// - Parameter namespaceLabels: those of all namespaces, by name.
+  /// - Parameter namespaceLabels: the labels of all namespaces, by name.
   func matches(_ labels: Value, in namespace: String, _ namespaceLabels: [String: Value]) -> Bool {
     self.labels.matches(labels)
       && (namespaces.contains(namespace) || namespaceSelector.matches(namespaceLabels[namespace] ?? .null))

@@ -13,13 +13,13 @@ struct PodTopologySpread {
     var selectsSelf = true
     /// The fewest matching pods in an eligible domain.
     var minimum: Int64 = 0
-    /// Whether a node without the label scores worst; else the constraint says nothing of it.
+    /// Whether a node without the topology label gets the worst score. Otherwise the constraint ignores such a node.
     var needsLabel = true
   }
 
   /// No preemption can resolve this one.
   static let missingLabelReason = "node(s) didn't match pod topology spread constraints (missing required label)"
-  /// Whose pods get the default constraints.
+  /// The controller kinds whose pods get the default constraints.
   private static let spreadOwners = ["ReplicaSet", "ReplicationController", "StatefulSet"]
 
   /// `DoNotSchedule`.
@@ -30,7 +30,7 @@ struct PodTopologySpread {
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
     let rules = pod.object["spec"]["topologySpreadConstraints"].elements
     for rule in rules {
-      // A node is eligible only with the labels of all constraints of this kind.
+      // A node is eligible only if it has the topology keys of all constraints with the same `whenUnsatisfiable`.
       let keys = rules.filter { $0["whenUnsatisfiable"] == rule["whenUnsatisfiable"] }
         .compactMap { $0["topologyKey"].string }
       let constraint = Self.constraint(rule, pod, snapshot, keys: keys)
@@ -78,7 +78,8 @@ struct PodTopologySpread {
       minimum: hasTooFew ? 0 : eligible.lazy.map { counts[$0] ?? 0 }.min() ?? 0)
   }
 
-  /// Replicas would rather not share a host, nor a zone. Source: the same page, built-in default constraints.
+  /// The default constraints, which prefer to spread replicas over hosts and zones. Source: Kubernetes, "Pod Topology
+  /// Spread Constraints", built-in default constraints.
   private static func defaults(_ owner: String, _ snapshot: ClusterSnapshot) -> [Constraint] {
     let siblings = snapshot.classes.owned(by: owner).filter { !$0.isBeingDeleted }
     let maxSkews: [(String, Int64)] = [(Topology.hostKey, 3), (Topology.zoneKey, 5)]
@@ -89,7 +90,7 @@ struct PodTopologySpread {
     }
   }
 
-  /// How many domains some nodes are in. Those without the label count as one.
+  /// The number of domains that the given nodes are in. All nodes without the label count as one domain.
   private static func domainCount(of slots: [NodeSlot], in topology: Topology) -> Int {
     var isSeen = Array(repeating: false, count: topology.size + 1)
     for slot in slots { isSeen[topology.domain(of: slot) ?? topology.size] = true }
@@ -113,10 +114,10 @@ struct PodTopologySpread {
     return nil
   }
 
-  /// How well each node keeps pods apart, 0...100; nil where that tells no two nodes apart.
+  /// The spreading score of each node, 0...100; nil if all nodes score the same.
   ///
-  /// A pod weighs more where there are more domains. A node's sum is seen against the largest, so that among many pods
-  /// one more or less says little. Source: Kubernetes' plugin PodTopologySpread.
+  /// A pod weighs more where there are more domains. Each node's sum is normalized by the largest sum, so one pod more
+  /// or less matters little among many. Source: Kubernetes' plugin PodTopologySpread.
   func scores(of slots: [NodeSlot]) -> [Int64]? {
     if preferred.isEmpty { return nil }
     var sums = Array(repeating: 0.0, count: slots.count)
@@ -133,7 +134,7 @@ struct PodTopologySpread {
         }
       }
     }
-    // No sum is negative, and `rounded` is a call.
+    // Adding 0.5 rounds correctly because no sum is negative, and it avoids a function call to `rounded()`.
     let rounded = sums.map { Int64($0 + 0.5) }
     var (low, high) = (Int64.max, Int64(0))
     for index in slots.indices where !isIgnored[index] {

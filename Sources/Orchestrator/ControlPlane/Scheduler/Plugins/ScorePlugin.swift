@@ -2,8 +2,8 @@ import KubeAPI
 
 /// How good a node is for a pod, under the name that Kubernetes' plugin has: 0...100, times a weight.
 ///
-/// Preferences are normalized over the feasible nodes: the worst gets 0, the best 100 (spreading has a scale of its own),
-/// and one that tells no two nodes apart counts for nothing. Weights are Kubernetes' defaults.
+/// Preferences are normalized over the feasible nodes: the worst gets 0, the best 100 (spreading has a scale of its
+/// own), and a preference that rates all nodes the same is ignored. Weights are Kubernetes' defaults.
 enum ScorePlugin: String, CaseIterable, Sendable {
   case taintToleration = "TaintToleration"
   case nodeAffinity = "NodeAffinity"
@@ -21,7 +21,7 @@ enum ScorePlugin: String, CaseIterable, Sendable {
     }
   }
 
-  /// What each of some feasible nodes gets, weighted; nil where the plugin says nothing about this pod.
+  /// The weighted score of each of the given feasible nodes; nil if the plugin doesn't apply to this pod.
   func scores(of slots: [NodeSlot], in cycle: CycleState) -> [Int64]? {
     switch self {
     case .taintToleration:
@@ -54,7 +54,7 @@ enum ScorePlugin: String, CaseIterable, Sendable {
 
   /// How full a node is with the pod.
   private struct Utilization {
-    /// Percent in use; nil where the node has none.
+    /// The percentage in use; nil if the node has no allocatable amount of the resource.
     private let cpu: Int64?
     private let memory: Int64?
 

@@ -1,7 +1,7 @@
 import KubeAPI
 import KubeClient
 
-/// At which nodes a claim's provisioner can make its volume.
+/// Decides for which nodes a claim's provisioner can create the volume.
 ///
 /// Source: Kubernetes, "Storage Classes", allowed topologies; "Storage Capacity".
 struct VolumeProvisioning {

@@ -50,7 +50,7 @@ function secret({ metadata, data = {}, type, immutable }) {
     const tool = (label, run) => button([label, hidden(` ${key}`)],
       () => Promise.resolve().then(run).catch((error) => toast(error.message, 'bad')).then(drawNow),
       { class: 'small' });
-    // By a request of its own, so that the audit log has it.
+    // Fetch the Secret in a separate request, so that revealing a value shows up in the audit log.
     const reveal = async () => {
       const content = decode((await call(objectPath(Secret, metadata))).data?.[key] ?? '');
       revealed.set(key, { content, text: textOf(content) });

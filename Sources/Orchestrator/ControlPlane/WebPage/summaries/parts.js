@@ -1,5 +1,6 @@
-// What the summaries of several kinds are made of. A summary is a function from an object to
-// `{ lead, cards, facts, last }`: wide cards at the top, cards beside "Details", its rows there, and wide cards below.
+// Building blocks that the summaries of several kinds share. A summary is a function from an object to
+// `{ lead, cards, facts, last }`: wide cards at the top, cards beside "Details", the rows of "Details", and wide cards
+// at the bottom.
 
 import { h } from '../dom.js';
 import { number, short } from '../format.js';

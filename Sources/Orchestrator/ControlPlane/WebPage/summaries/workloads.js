@@ -1,4 +1,4 @@
-// Summaries of pods, of what makes them, and of what scales and protects them.
+// Summaries of pods, of their controllers, and of autoscalers and disruption budgets.
 
 import { h } from '../dom.js';
 import { count, quantity, resourceAmount, short } from '../format.js';

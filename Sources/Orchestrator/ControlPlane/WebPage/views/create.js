@@ -53,7 +53,8 @@ async function post(object, earlier, fallback, dryRun) {
     return await call(collectionPath(kind, namespace),
       { method: 'POST', body: exactJSON(object), query: { dryRun, fieldValidation: 'Strict' }, creates: true });
   } catch (error) {
-    // As in `namespaces "shop" not found` and `no PriorityClass with name high was found`.
+    // Detect an error about a missing object that an earlier document creates, such as `namespaces "shop" not found` or
+    // `no PriorityClass with name high was found`.
     const words = error.message.toLowerCase().split(/[^\w.-]+/);
     const isMissed = ({ kind: name, metadata }) =>
       words.includes(metadata?.name) && words.some((word) => word.startsWith(name.toLowerCase()));

@@ -15,12 +15,13 @@ actor AuthClient {
   private enum Limits {
     /// Calls under way, for one `auth-url` host.
     static let calls: Int = 1_024
-    /// Pools, and resolved names. `$host` with a wildcard rule lets clients invent names.
+    /// The maximum number of connection pools, and of cached DNS results. `$host` with a wildcard rule lets clients
+    /// invent host names.
     static let servers: Int = 256
-    /// Each blocks a thread.
+    /// The maximum number of concurrent DNS lookups, each of which blocks a thread.
     static let lookups: Int = 16
     static let nameLifetime: Duration = .seconds(30)
-    /// A longer body costs the connection.
+    /// The most bytes of a response body that are drained. After a longer body the connection can't be reused.
     static let bodyBytes: Int = 64 << 10
   }
 
@@ -44,7 +45,7 @@ actor AuthClient {
 
   /// Returns a response with the status 2xx, 401 or 403. Anything else is logged, and gives nil.
   ///
-  /// - Parameter server: that of `auth`, with `$host` replaced.
+  /// - Parameter server: `auth.server`, with `$host` replaced.
   func send(_ request: OutgoingRequest, to server: HTTPTarget, for auth: ExternalAuth, seconds: Int) async
     -> IncomingResponse?
   {
@@ -77,7 +78,7 @@ actor AuthClient {
     guard ExternalAuth.mayCall(address) else {
       throw Failure(description: "\(address) is a loopback or link-local address, which is not allowed")
     }
-    // The cluster's own servers are trusted as its backends are.
+    // As with backends, the TLS certificates of servers inside the cluster aren't verified.
     let verifies = !isOwnHost && inCluster == nil
     let key = "\(server.origin) \(address) \(verifies)"
     if let pool = pools[key] { return pool }

@@ -6,7 +6,8 @@ extension InspectedRequest {
   /// Scheme, host and port, as the client wrote them.
   var site: String { "\(value(of: .scheme))://\(self["host"] ?? "")" }
 
-  /// Fills in a URL or a path. A group or a header can't begin a query, nor add a parameter to one.
+  /// Expands a URL or path template. Capture groups and header values are escaped, so that they can't start a query
+  /// string or add a parameter to one.
   func url(_ template: NginxTemplate, groups: [String] = []) -> String {
     var url = ""
     for part in template.parts {

@@ -36,7 +36,7 @@ final class PasswordFile: Sendable {
   let hashes: [String: String]
   /// By user.
   private let verified: Mutex<[String: SHA256Digest]> = Mutex([:])
-  /// The first is being checked.
+  /// The queued password checks. The first one is in progress.
   private let waiting: Mutex<[(Login, CheckedContinuation<Bool?, Never>)]> = Mutex([])
 
   init(hashes: [String: String]) { self.hashes = hashes }
@@ -69,7 +69,7 @@ final class PasswordFile: Sendable {
     continuation.resume(returning: isRight)
   }
 
-  /// Comparing two of these takes a time that reveals nothing about the bytes.
+  /// A keyed digest. The time taken to compare two digests reveals nothing about the original bytes.
   private static func digest(_ bytes: some Sequence<UInt8>) -> SHA256Digest { SHA256.hash(data: key + bytes) }
 
   private static func matches(_ password: [UInt8], _ hash: String) -> Bool {

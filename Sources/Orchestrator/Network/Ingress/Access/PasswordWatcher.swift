@@ -6,7 +6,8 @@ import Synchronization
 
 /// Keeps the password files that Ingresses name. The `CertificateWatcher`'s watch reports their changes.
 ///
-/// A node may not get these Secrets. It lists each by its name with `TLSSecret.selector`, and gets only the hashes.
+/// A node has no permission to `get` these Secrets. It lists each by name with `TLSSecret.selector`, and receives only
+/// the password hashes.
 final class PasswordWatcher: Sendable {
   struct Key: Hashable {
     let namespace: String
@@ -21,7 +22,8 @@ final class PasswordWatcher: Sendable {
     var unread: Set<Key> = []
   }
 
-  /// For a Secret without users: an API server that is upgraded begins to show it without an event.
+  /// The interval for rereading a Secret that gave no users: an upgraded API server starts to return it without sending
+  /// a watch event.
   private static let retryInterval: Duration = .seconds(30)
 
   private let queue: WorkQueue<Key> = WorkQueue(firstRetry: .milliseconds(250), lastRetry: .seconds(10))

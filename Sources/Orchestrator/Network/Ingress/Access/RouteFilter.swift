@@ -13,14 +13,14 @@ import ReverseProxy
 final class RouteFilter: Sendable {
   /// What the filters of a node share.
   struct Context: Sendable {
-    /// For Ingresses that don't say.
+    /// The default for Ingresses that don't configure the HTTPS redirect.
     var redirectsToHTTPS: Bool = false
     var hasCertificate: @Sendable (_ host: String) -> Bool = { _ in false }
     var passwords: PasswordWatcher = PasswordWatcher()
     var auth: AuthClient = AuthClient(log: Logger(label: "ingress")) { _ in nil }
   }
 
-  /// Some authentication services recognize ingress-nginx by it.
+  /// The `X-Sent-From` value, by which some authentication services recognize ingress-nginx.
   private static let sender: String = "nginx-ingress-controller"
 
   private let rules: NginxAnnotations
@@ -29,13 +29,13 @@ final class RouteFilter: Sendable {
   /// The hosts of the path, or of all rules for a default backend.
   private let hosts: [String]
   private let tlsHosts: [String]
-  /// The first that matches gives the groups.
+  /// The path's regular expressions. The first one that matches provides the capture groups.
   private let patterns: [BytePattern]
   private let rewrite: NginxTemplate?
   /// A CA must reach cert-manager's path over plain HTTP and without a password.
   private let isACME: Bool
 
-  /// Nil if the route needs none.
+  /// The policy for a route; nil if the route needs none.
   ///
   /// - Parameters:
   ///   - path: nil for the default backend.
@@ -66,7 +66,7 @@ final class RouteFilter: Sendable {
     hosts = path.map { [$0.host] } ?? ingress.hosts
     tlsHosts = settings.tlsHosts
     let own = path.flatMap(settings.patternSource).flatMap { settings.patterns[$0] }
-    // As a location, an `Exact` path also matches longer ones.
+    // As an nginx regex location, an `Exact` path also matches longer paths, so add its unanchored pattern.
     let open = path.flatMap { own != nil && $0.type == "Exact" ? try? BytePattern($0.path) : nil }
     patterns = [own, open].compactMap { $0 }
     rewrite = path.map(settings.rewrites) == true ? settings.nginx.rewrite : nil
@@ -92,7 +92,7 @@ final class RouteFilter: Sendable {
     if let root = rules.appRoot, request.path.allSatisfy({ $0 == "/" }) {
       return verdict.refusing(.found, [("Location", request.site + InspectedRequest.escape(root.utf8))])
     }
-    // The backend believes these headers, so a client's own never pass, however it gets in.
+    // The backend trusts these headers, so always drop the client's own copies, however the client is admitted.
     verdict.droppedNames =
       (rules.externalAuth?.responseHeaders ?? []) + (rules.passwords == nil ? [] : ["authorization"])
     verdict.droppedNames += rules.replacedHeaders
@@ -157,10 +157,10 @@ final class RouteFilter: Sendable {
     return waiting
   }
 
-  /// - Parameter challenge: set if a password would do as well.
+  /// - Parameter challenge: the `WWW-Authenticate` header, if basic authentication would be accepted as an alternative.
   private func askService(about request: InspectedRequest, _ verdict: Verdict, challenge: [TextField] = []) -> Verdict {
     guard let auth = rules.externalAuth else { return verdict }
-    // The auth-url leads to a path that has an auth-url. The caller logs the status.
+    // Break a loop: the `auth-url` points to a path that has an `auth-url` itself. The caller logs the status.
     if request["x-sent-from"] == Self.sender { return verdict.refusing(.loopDetected) }
     var server = auth.server
     if server.host == ExternalAuth.ownHost {

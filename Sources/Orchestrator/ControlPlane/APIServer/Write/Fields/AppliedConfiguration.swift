@@ -2,7 +2,7 @@ import KubeAPI
 import KubeKinds
 
 /// The body of a server-side apply, checked against its kind. It stays as it was written, with its zeros, nulls and
-/// empty maps: they tell what the manager owns.
+/// empty maps: they determine which fields the manager owns.
 struct AppliedConfiguration: Sendable {
   let value: Value
   let warnings: [String]
@@ -40,18 +40,18 @@ struct AppliedConfiguration: Sendable {
     }
   }
 
-  /// Brings the object into its schema's form after this was merged into it.
+  /// Decodes the object by its schema, after this configuration was merged into it.
   func decode(_ merged: Value, of resource: ResourceDefinition) throws(StatusError) -> Value {
     var object = try resource.decode(merged, refusal: refusal).value
     let shape = MergeShape(resource)
     if resource.structure != nil { Self.restoreNulls(of: merged, in: &object, shape) }
-    // A built-in kind has its spec also where all of it was pruned.
+    // An object of a built-in kind keeps an empty spec even if all fields of the spec were pruned.
     if let empty = shape.implied("spec") { object.setDefault("spec", to: empty) }
     return object
   }
 
-  /// The answer to a value of the right JSON type that still is unreadable, such as a malformed quantity. The code is
-  /// Kubernetes', too.
+  /// The error for a value that has the right JSON type but can't be parsed, such as a malformed quantity. Kubernetes
+  /// returns the same status code.
   func refusal(_ error: SchemaError) -> StatusError {
     let type = "\(kind.group)/\(kind.version), Kind=\(kind.kind)"
     let name = ["namespace", "name"].map { value["metadata"][$0].string ?? "" }.joined(separator: "/")
@@ -61,7 +61,8 @@ struct AppliedConfiguration: Sendable {
         + "object to \(type): \(error.patchMessage)")
   }
 
-  /// Decoding drops the nulls that a custom kind doesn't allow. After an apply, validation is to see them.
+  /// Restores the nulls that decoding dropped because the custom resource's schema doesn't allow them. After an apply,
+  /// validation must see these nulls.
   private static func restoreNulls(of merged: Value, in object: inout Value, _ shape: MergeShape) {
     for (index, item) in merged.elements.enumerated() { restoreNulls(of: item, in: &object[index], shape.element) }
     for member in merged.members {

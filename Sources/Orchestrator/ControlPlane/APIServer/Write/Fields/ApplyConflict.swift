@@ -2,14 +2,14 @@ import KubeAPI
 
 /// Fields that an apply would change and another manager owns.
 struct ApplyConflict {
-  /// How many fields an answer names.
+  /// The maximum number of fields that the error response lists.
   fileprivate static let listed: Int = 1_000
 
   /// That manager's entry in `managedFields`.
   let entry: Value
   let fields: FieldSet
 
-  /// Kubernetes names a manager's entry for a subresource before its entry for the object.
+  /// The sort key. Kubernetes lists a manager's entry for a subresource before its entry for the object.
   fileprivate var rank: [String] { ManagedFields.identity(of: entry).map { $0.isEmpty ? "~" : $0 } }
 
   /// The manager as messages name it.

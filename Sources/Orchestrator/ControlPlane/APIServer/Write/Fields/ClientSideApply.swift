@@ -1,12 +1,12 @@
 import KubeAPI
 import KubeKinds
 
-/// The way between kubectl's client-side apply and server-side apply, in both directions.
+/// Migrates objects from kubectl's client-side apply to server-side apply, and back.
 ///
 /// Source: Kubernetes, "Server-Side Apply", upgrading from client-side apply and downgrading to it.
 struct ClientSideApply {
   enum Limits {
-    /// All annotations of an object, keys and values.
+    /// The maximum total size of an object's annotations, counting keys and values.
     static let annotationBytes = 256 << 10
   }
 
@@ -19,7 +19,8 @@ struct ClientSideApply {
     self.shape = shape
   }
 
-  /// The fields that are still as kubectl's last client-side apply left them. It may change them whoever owns them.
+  /// The fields that are unchanged since kubectl's last client-side apply. kubectl may change them without a conflict,
+  /// even if another manager owns them.
   func unchangedFields(of live: Value) -> FieldSet {
     guard let text = live["metadata"]["annotations"][Self.annotation].string, let applied = try? Value(json: text),
       applied["apiVersion"] == live["apiVersion"]
@@ -28,8 +29,8 @@ struct ClientSideApply {
     return FieldSet(of: applied, shape).subtracting(since.changed).subtracting(since.removed)
   }
 
-  /// Renews the annotation where there is one: the next client-side apply begins with it. Its owner stays the same. By
-  /// that kubectl knows whose fields to take over.
+  /// Updates the last-applied annotation if the object has one, because the next client-side apply starts from it. The
+  /// annotation keeps its field manager: kubectl uses that to find the manager whose fields it takes over.
   func record(_ configuration: Value, in object: inout Value) {
     if object["metadata"]["annotations"][Self.annotation].isEmpty { return }
     var applied = configuration
@@ -40,7 +41,7 @@ struct ClientSideApply {
     let bytes = object["metadata"]["annotations"].members.reduce(0) {
       $0 + $1.key.utf8.count + ($1.value.string?.utf8.count ?? 0)
     }
-    // Objects too large for the annotation are a reason to apply on the server's side.
+    // Drop an annotation that doesn't fit: users choose server-side apply for objects that are too large for it.
     if bytes > Limits.annotationBytes { object["metadata"]["annotations"].remove(Self.annotation) }
   }
 }

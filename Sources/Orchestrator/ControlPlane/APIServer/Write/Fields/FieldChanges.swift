@@ -1,11 +1,11 @@
 import KubeAPI
 import KubeKinds
 
-/// The fields of an object that have no owners where a write goes.
+/// The fields that managedFields doesn't track in a write to a given resource or subresource.
 struct UnownedFields: Sendable {
-  /// Members of the object.
+  /// The untracked top-level fields.
   private var top = Self.identity
-  /// Members of its metadata, besides the bookkeeping.
+  /// The untracked metadata fields, in addition to `bookkeeping`.
   private var metadata: [String] = []
 
   private static let identity = ["apiVersion", "kind"]
@@ -16,10 +16,11 @@ struct UnownedFields: Sendable {
   private static let identityAndStatus = identity + ["status"]
   private static let identityAndSpec = identity + ["spec"]
 
-  /// Identity and bookkeeping alone.
+  /// Only the `identity` and `bookkeeping` fields.
   init() {}
 
-  /// Those, and what the kind discards of such a write: it would conflict with those who can write it.
+  /// The `identity` and `bookkeeping` fields, plus the fields that the kind discards in a write to this subresource.
+  /// Owning a discarded field would cause conflicts with the managers that can write it.
   init(of resource: ResourceDefinition, subresource: String) {
     if subresource == "status" {
       top = Self.identityAndSpec
@@ -79,7 +80,8 @@ struct FieldChanges: Sendable {
   /// Here `.none` is a missing value, and null is a value.
   private struct Walk {
     enum Limits {
-      /// Lists up to this length are matched by position where they can be, in quadratic time but without any text.
+      /// Lists up to this length are matched by position if possible. That takes quadratic time, but builds no key
+      /// strings.
       static let shortList = 16
     }
 
@@ -152,7 +154,7 @@ struct FieldChanges: Sendable {
       for step in Set(before.keys).union(after.keys).sorted() {
         let (ones, others) = (before[step] ?? [], after[step] ?? [])
         if ones == others { continue }
-        // Elements with the same key can't be told apart: together they are one value.
+        // Elements with the same key are indistinguishable, so together they count as one value.
         var child = values(ones.count == 1 ? ones.first : .none, others.count == 1 ? others.first : .none, place)
         if others.count > 1 {
           child.changed.isMember = true

@@ -24,11 +24,11 @@ import KubeKinds
 // Source: Kubernetes, "Server-Side Apply".
 
 extension FieldManager {
-  /// An entry of `managedFields` with its set read.
+  /// An entry of `managedFields` with its parsed field set.
   private struct Owner {
     var entry: Value
     var fields: FieldSet
-    /// The entry's version, where it has other paths than the request's.
+    /// The entry's API version, if its field paths differ from those of the request's version.
     var version: ResourceDefinition?
   }
 
@@ -43,7 +43,8 @@ extension FieldManager {
     var live = object
     var entries = live["metadata"].remove("managedFields")?.elements ?? []
     if entries.isEmpty, !live.isNull {
-      // Nobody has kept account. Who applies first is still to hear of what they would overwrite.
+      // The object has no managedFields. Give its fields a placeholder owner, so that the first apply still gets a
+      // conflict for the fields that it would overwrite.
       let present = FieldChanges(from: .null, to: live, shape, without: unowned).changed
       entries = [entry(of: "before-first-apply", "Update", present)]
     }
@@ -93,11 +94,11 @@ extension FieldManager {
 
   // MARK: Pruning
 
-  /// Removes what `last` applied and none of the owners has now.
+  /// Removes the fields that `last` applied and that no manager in `owners` owns now.
   ///
-  /// A struct, map or list counts as had by whoever has a field in it. So a probe that nobody applies any more goes
-  /// whole, with its defaults. A list element counts as had only by those who added or applied it: it goes although
-  /// somebody has changed a field in it.
+  /// A manager that owns a field inside a struct, map or list also counts as an owner of that container. So a probe
+  /// that no manager applies any more is removed entirely, with its defaults. A list element is owned only by the
+  /// managers that added or applied it: it is removed even if another manager has changed one of its fields.
   private func prune(_ merged: Value, of last: Owner, keeping owners: [Owner]) async throws(StatusError) -> Value {
     if last.version == nil, let own = owners.last, last.fields.subtracting(own.fields).isEmpty { return merged }
     let identity = UnownedFields()
@@ -116,7 +117,7 @@ extension FieldManager {
       try await versions?.convert(object, from: source, to: target) ?? object
     }
 
-    // Take all of it out. Then, version by version, put back what has an owner there.
+    // Remove all previously applied fields. Then, for each API version, restore the fields that have an owner in it.
     let whole = try await convert(merged, from: nil, to: last.version)
     let given = claim(of: last)
     var rest = given.removed(from: whole, shape(in: last.version))
@@ -131,7 +132,8 @@ extension FieldManager {
       rest = fields(of: all, shape).subtracting(kept).removed(from: all, shape)
       current = version
     }
-    // Of what is still out, only the manager's own goes: defaults beside a field that stays do stay.
+    // Of the fields that weren't restored, prune only those that this manager had applied. Defaults next to a remaining
+    // field are kept.
     let home = shape(in: last.version)
     let left = fields(of: try await convert(rest, from: current, to: last.version), home)
     let gone = fields(of: whole, home).subtracting(left).intersection(given)

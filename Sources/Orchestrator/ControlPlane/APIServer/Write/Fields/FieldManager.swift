@@ -30,7 +30,7 @@ struct FieldManager: Sendable {
   func recordUpdate(from old: Value, to new: Value) async -> Value {
     var entries = ManagedFields.base(
       given: subresource.isEmpty ? new["metadata"]["managedFields"] : .null, stored: old["metadata"]["managedFields"])
-    // An object without managers gets none until somebody applies.
+    // An object without managedFields gets none until the first server-side apply.
     if entries.isEmpty, !old.isNull { return .null }
     if entries.isEmpty, isOfPods {
       let fields = Self.createdPods.result(for: new, bytes: new.jsonLength(upTo:)) {
@@ -91,7 +91,8 @@ struct FieldManager: Sendable {
     return versions.version(entry["apiVersion"].string ?? "")
   }
 
-  /// The changes in each version of the entries that has other paths. Drops the entries of versions that are gone.
+  /// The changes as seen in each API version that an entry uses and that needs conversion. Also drops the entries of
+  /// versions that are no longer served.
   func changesInOtherVersions(
     from old: Value, to new: Value, _ entries: inout [Value], isApplied: Bool
   ) async throws(StatusError) -> [String: FieldChanges] {

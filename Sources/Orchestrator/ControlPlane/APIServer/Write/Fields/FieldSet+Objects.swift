@@ -14,14 +14,15 @@ extension MergeShape {
   /// The elements of this list by their path elements. Stored lists may have a key twice, as `env` and `ports` do.
   func grouped(_ items: [Value]) -> [String: [Value]] { Dictionary(grouping: items, by: step(to:)) }
 
-  /// The place that a path element leads to; nil where the schema has none.
+  /// The schema of the child that a path element names; nil if the schema has no such child.
   fileprivate func place(at step: String) -> MergeShape? {
     step.hasPrefix("f:") ? member(String(step.dropFirst(2))) : element
   }
 }
 
 extension Value {
-  /// The members, by their keys where they are many: a set takes those in linear time, and others in quadratic time.
+  /// The members, sorted by key if there are many. Building a `FieldSet` takes linear time from sorted members, and
+  /// quadratic time from unsorted ones.
   var membersForSets: [Object.Member] { members.count > 64 ? members.sorted { $0.key < $1.key } : members }
 }
 
@@ -48,9 +49,9 @@ extension FieldSet {
     }
   }
 
-  /// The set with the declared maps and lists in which it has anything.
+  /// This set plus each declared map and list that contains one of its paths.
   ///
-  /// - Parameter includesUndeclared: with the undeclared ones as well.
+  /// - Parameter includesUndeclared: whether to add the maps and lists that the schema doesn't declare, too.
   func withParents(_ shape: MergeShape, includesUndeclared: Bool = false) -> FieldSet {
     var set = self
     for (step, child) in children where !child.children.isEmpty {
@@ -62,8 +63,9 @@ extension FieldSet {
     return set
   }
 
-  /// A stored set as today's schema has it. Who owned a part of what is atomic now owns the whole. Keys get today's
-  /// spelling: an earlier release wrote null for a key with a default, and kube-apiserver escapes other characters.
+  /// Adapts a stored set to the current schema. A manager that owned part of a value that is now atomic owns the whole
+  /// value. List keys are re-encoded: an earlier release wrote null for a key with a default, and kube-apiserver
+  /// escapes different characters.
   func reconciled(with shape: MergeShape) -> FieldSet {
     if children.isEmpty { return self }
     if shape.form == .list ? shape.listType == .atomic : !shape.isGranular { return .leaf }

@@ -1,11 +1,11 @@
 import KubeAPI
 import Primitives
 
-/// A set of an object's fields, as `managedFields` tells who set what.
+/// A set of an object's fields, as `managedFields` records it for each field manager.
 ///
-/// A tree whose edges are path elements in their published form: `f:spec` for a field, `k:{"name":"c"}`
-/// for an element of a list that is identified by keys, `v:"x"` for an element of a set. What the
-/// schema calls atomic is one leaf. A path may be a member without the paths below it, and the other way round.
+/// A tree whose edges are path elements in their FieldsV1 form: `f:spec` for a field, `k:{"name":"c"}` for an element
+/// of a list that is identified by keys, `v:"x"` for an element of a set. What the schema calls atomic is one leaf. A
+/// path may be a member without the paths below it, and the other way round.
 /// Source: Kubernetes documentation, "Server-Side Apply", and the schema's list types.
 struct FieldSet: Sendable, Equatable {
   /// The path that ends here belongs to the set.
@@ -28,7 +28,7 @@ struct FieldSet: Sendable, Equatable {
     for (key, child) in other.children { children[key, default: FieldSet()].formUnion(child) }
   }
 
-  /// The set without exactly the paths of `other`. What lies below them stays.
+  /// This set without the exact paths in `other`. Their descendants stay.
   func subtracting(_ other: FieldSet) -> FieldSet {
     if other.children.isEmpty { return FieldSet(isMember: isMember && !other.isMember, children: children) }
     var set = FieldSet(isMember: isMember && !other.isMember)
@@ -44,7 +44,8 @@ struct FieldSet: Sendable, Equatable {
     return set
   }
 
-  // Most writes leave most sets as they are. These two tell so from the published form, which needn't be read then.
+  // Most writes leave most sets unchanged. The next two functions detect that directly in the FieldsV1 JSON
+  // (`published`), without converting it to a `FieldSet`.
 
   /// Whether a path of this set is in the published one.
   func overlaps(_ published: Value) -> Bool {
@@ -62,7 +63,8 @@ struct FieldSet: Sendable, Equatable {
 
   // MARK: Text
 
-  /// The members as messages write them, `.spec.containers[name="web"].image`: on each level its own, then deeper ones.
+  /// The paths as error messages print them, such as `.spec.containers[name="web"].image`. On each level, the members
+  /// of that level come before deeper paths.
   var paths: [String] { paths(atMost: .max) }
 
   func paths(atMost limit: Int) -> [String] {
@@ -91,7 +93,7 @@ struct FieldSet: Sendable, Equatable {
 
   // MARK: FieldsV1
 
-  /// The published form: an object whose keys are path elements.
+  /// The set as FieldsV1 JSON: an object whose keys are path elements.
   var value: Value {
     if children.isEmpty { return .object(Value.Object()) }
     var object = Value.Object(capacity: children.count + 1)
@@ -100,7 +102,7 @@ struct FieldSet: Sendable, Equatable {
     return .object(object)
   }
 
-  /// Reads the published form; what isn't one is an empty set.
+  /// Parses FieldsV1 JSON. Any other value gives a set without children.
   init(_ value: Value) {
     self.init()
     for member in value.members {

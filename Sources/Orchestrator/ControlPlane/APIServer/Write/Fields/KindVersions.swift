@@ -5,7 +5,7 @@ import KubeKinds
 /// compared with the object in that version.
 struct KindVersions: Sendable {
   enum Version {
-    /// It has the paths of the request's version.
+    /// The version has the same field paths as the request's version.
     case alike
     case converted(ResourceDefinition)
     /// It is served no more. Its managers own nothing.
@@ -15,7 +15,7 @@ struct KindVersions: Sendable {
   let resource: ResourceDefinition
   let reader: ObjectReader
 
-  /// - Parameter apiVersion: another one than the resource's.
+  /// - Parameter apiVersion: a version other than the request's.
   func version(_ apiVersion: String) -> Version {
     let isCustom = resource.structure != nil
     if isCustom, resource.storage.webhook == nil { return .alike }
@@ -24,12 +24,12 @@ struct KindVersions: Sendable {
       $0.storagePrefix == resource.storagePrefix && $0.kind.apiVersion == apiVersion
     }
     if let other { return .converted(other) }
-    // A custom kind may still have a version that it doesn't serve.
+    // A CustomResourceDefinition may still list a version that it doesn't serve.
     return isCustom ? .alike : .gone
   }
 
   /// - Parameters:
-  ///   - source: nil for the request's version. So for `target`.
+  ///   - source: nil for the request's version. The same applies to `target`.
   func convert(
     _ object: Value, from source: ResourceDefinition? = nil, to target: ResourceDefinition?
   ) async throws(StatusError) -> Value {

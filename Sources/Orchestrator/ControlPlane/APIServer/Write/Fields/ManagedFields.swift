@@ -3,11 +3,12 @@ import KubeAPI
 /// The list `metadata.managedFields`: its order, its bound, and what clients may put there. `FieldManager` fills it.
 enum ManagedFields {
   enum Limits {
-    /// Entries of writes other than server-side apply, per object; the oldest of more are put together.
+    /// The maximum number of `Update` entries per object. Beyond it, the oldest entries are merged.
     static let updates = 10
   }
 
-  /// What tells entries apart. A manager that updates has an entry for each version, one that applies has one for all.
+  /// The key that identifies an entry. A manager has one `Update` entry per API version, but one `Apply` entry for all
+  /// versions.
   static func identity(of entry: Value) -> [String] {
     let version = entry["operation"] == "Update" ? entry["apiVersion"] : .null
     return [entry["manager"], entry["operation"], version, entry["subresource"]].map { $0.string ?? "" }
@@ -15,8 +16,8 @@ enum ManagedFields {
 
   // MARK: Order
 
-  /// The entries that say anything, in Kubernetes' order: those of server-side apply first, older ones before newer.
-  /// Null for none.
+  /// The entries that own any field, in Kubernetes' order: `Apply` entries first, older before newer. Null if there are
+  /// none.
   static func arranged(_ entries: [Value]) -> Value {
     var entries = entries.filter { !$0["fieldsV1"].isEmpty }
     if entries.count < 2 { return entries.isEmpty ? .null : .array(entries) }
@@ -33,8 +34,8 @@ enum ManagedFields {
     return false
   }
 
-  /// Puts the oldest of too many updates together, one entry a version. Entries of server-side apply stay: the next
-  /// apply must know what the last one set.
+  /// Merges the oldest `Update` entries, into one per API version, if there are too many. `Apply` entries are never
+  /// merged: the next apply must know which fields the last one set.
   ///
   /// - Returns: whether there were too many.
   private static func joinOldest(_ entries: inout [Value]) -> Bool {
@@ -64,8 +65,8 @@ enum ManagedFields {
 
   // MARK: From clients
 
-  /// The entries that a write begins with: the stored ones, unless the client sends valid others. One empty entry
-  /// forgets all. Source: Kubernetes, "Server-Side Apply", clearing managedFields.
+  /// The entries that a write begins with: the stored ones, unless the client sends a different, valid list. A list of
+  /// one empty entry clears managedFields. Source: Kubernetes, "Server-Side Apply", clearing managedFields.
   static func base(given: Value, stored: Value) -> [Value] {
     if given.isEmpty || given == stored { return stored.elements }
     if given == [[:]] { return [] }
@@ -81,7 +82,7 @@ enum ManagedFields {
     }
   }
 
-  /// Whether two lists of entries say the same, whenever they were written.
+  /// Whether two lists of entries are equal apart from their timestamps and order.
   static func areEqual(_ one: Value, _ other: Value) -> Bool {
     if one == other { return true }
     func timeless(_ list: Value) -> [Value] {

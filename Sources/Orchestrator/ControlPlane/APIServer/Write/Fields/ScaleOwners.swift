@@ -1,7 +1,7 @@
 import KubeAPI
 import KubeKinds
 
-/// Carries the owners of an object's replicas to its Scale and back.
+/// Copies the field managers of an object's replica count to its Scale subresource and back.
 ///
 /// A write to `scale` is recorded in the Scale as in any object. So where nobody owns the replicas, the Scale has no
 /// managers, and scaling makes none.
@@ -38,7 +38,7 @@ struct ScaleOwners {
       })
   }
 
-  /// The `managedFields` of the object after a write that left the Scale with these.
+  /// The object's new `managedFields`, given the Scale's `managedFields` after a write.
   func ofObject(after scale: Value) -> Value {
     func isSame(_ one: Value, _ other: Value) -> Bool {
       ["manager", "operation", "subresource"].allSatisfy { one[$0] == other[$0] }
@@ -52,7 +52,7 @@ struct ScaleOwners {
     for var owner in owners where !entries.contains(where: { isSame($0, owner) }) {
       owner["apiVersion"] = Value(apiVersion)
       owner["fieldsV1"] = replicas.value
-      // Kubernetes tells no time of a scaling.
+      // Kubernetes records no timestamp for a write to `scale`.
       owner["time"] = .null
       result.append(owner)
     }

@@ -10,7 +10,8 @@ enum StructuredMerge {
     case atomic([String])
   }
 
-  /// Merges a partial object that may set no atomic list, map or struct: it would drop what others put there.
+  /// Merges a partial object, but rejects one that sets an atomic list, map or struct: replacing that value would drop
+  /// what other writers put in it.
   static func merge(_ partial: Value, into live: Value, of resource: ResourceDefinition) throws(Refusal) -> Value {
     let shape = MergeShape(resource)
     var check = Check()
@@ -37,8 +38,9 @@ enum StructuredMerge {
     }
   }
 
-  /// Applied elements come in their own order. The others keep theirs, and stay before the applied element that they
-  /// stood before; a new element goes directly before the next one that both lists have.
+  /// Merges two lists. Applied elements come in the applied order. Elements that only `live` has keep their order, and
+  /// stay before the applied element that they preceded. A new element goes directly before the next element that both
+  /// lists have.
   ///
   ///     live x a y b z    applied n a b   →   x n a y b z
   ///                       applied b a     →   x y b z a
@@ -70,7 +72,7 @@ enum StructuredMerge {
   }
 
   /// Why a partial object can't be merged, in the words of Kubernetes: unknown fields, values of the wrong type, and
-  /// list elements with no key or with that of another.
+  /// list elements with a missing or duplicate key.
   static func problems(in partial: Value, _ shape: MergeShape) -> [String] {
     var check = Check()
     check.visit(partial, shape, "")
@@ -117,7 +119,7 @@ enum StructuredMerge {
 
     private mutating func visit(_ items: [Value], _ shape: MergeShape, _ path: String) {
       if shape.listType == .atomic {
-        // A list of which no schema knows may be set.
+        // A list that the schema doesn't describe isn't reported as atomic, so it may be set.
         if shape.form == .list { noteAtomic(path) }
         for (index, item) in items.enumerated() { visit(item, shape.element, "\(path)[\(index)]") }
         return
