@@ -14,7 +14,7 @@ extension YAML {
   public enum Scalars: Sendable {
     /// Numbers, booleans and texts, as in Kubernetes' objects.
     case typed
-    /// All but null are texts as they are written: the password `007` is no number.
+    /// Every scalar except null is a string, exactly as written: the password `007` is not a number.
     case text
   }
 
@@ -47,7 +47,7 @@ extension YAML {
     }
     if bytes.last == lineFeed { bytes.removeLast() }
     var parts: [(first: Int, lines: [ArraySlice<UInt8>])] = [(1, [])]
-    // As for kubectl, three dashes at the start of a line part documents wherever they stand.
+    // As in kubectl, `---` at the start of a line separates documents, whatever the context.
     for (index, line) in bytes.split(separator: lineFeed, omittingEmptySubsequences: false).enumerated() {
       if line.starts(with: "---".utf8), line.dropFirst(3).first.map({ " \t#".utf8.contains($0) }) ?? true {
         // Directives such as `%YAML 1.1` belong to the dashes below them.
@@ -78,7 +78,7 @@ extension YAML {
     return all.first?.value ?? .null
   }
 
-  /// What stands between two lines of dashes.
+  /// Parses the lines between two `---` separators.
   private static func documents(
     of lines: [ArraySlice<UInt8>], from first: Int, _ scalars: Scalars, _ allowsRepeatedKeys: Bool
   ) throws(FileFailure) -> [Document] {
@@ -92,12 +92,12 @@ extension YAML {
       value = try composer.document()
       try composer.expectEnd()
     } catch {
-      // What is left open is noticed only behind the last line.
+      // The parser reports an unclosed construct only after the last line.
       let last = starts.lastIndex { $0 != nil } ?? offset
       let index = min(error.line - 1, last)
       var problem = error.problem
       if problem.contains("<document start>") { problem = "text follows the end of a document" }
-      // An editor shows neither of these, and libyaml names neither.
+      // Tabs and no-break spaces are invisible in an editor, and libyaml's errors don't mention them.
       if lines[index].prefix(while: blanks.contains).contains(UInt8(ascii: "\t")) {
         problem += " (the line is indented with a tab)"
       } else if let odd = (max(index - 1, 0)...index).last(where: { lines[$0].contains("\u{A0}".utf8) }) {
@@ -132,7 +132,7 @@ extension YAML {
     return documents
   }
 
-  /// Behind the brace that closes the one at `start`, or the end of the bytes.
+  /// The index after the brace that closes the one at `start`, or the end of the bytes.
   private static func endOfObject(in bytes: [UInt8], at start: Int) -> Int {
     var (index, depth, isQuoted) = (start, 0, false)
     while index < bytes.count {

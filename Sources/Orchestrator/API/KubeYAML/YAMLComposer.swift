@@ -1,15 +1,15 @@
 import KubeAPI
 
-/// Makes a value of a document's events: follows aliases, resolves merge keys, and turns keys into texts.
+/// Builds a value from a document's parser events: follows aliases, resolves merge keys, and converts keys to strings.
 struct YAMLComposer {
   private typealias Event = YAMLEvents.Event
 
   private let events: YAMLEvents
   private let scalars: YAML.Scalars
   private(set) var repeatedKeys: [YAML.RepeatedKey] = []
-  /// What has a name, with its share of `size`.
+  /// The anchored values by name, each with the amount that it added to `size`.
   private var anchors: [String: (value: Value, size: Int)] = [:]
-  /// About the length of the JSON so far, and how much of it came by aliases.
+  /// The approximate length of the JSON so far, and how much of it came from aliases.
   private var size = 0
   private var aliased = 0
   /// Members that merge keys have copied. Nested merges copy the same members at every level.
@@ -23,7 +23,7 @@ struct YAMLComposer {
   /// The first document; null where there is none.
   mutating func document() throws(YAML.Failure) -> Value {
     let value = try node(try events.next(), .root, depth: 0)
-    // What stands between the value and the document's end is found only now.
+    // The parser reports stray text between the value and the document's end only when the next event is read.
     _ = try events.next()
     return value
   }
@@ -83,8 +83,8 @@ struct YAMLComposer {
     return .array(elements)
   }
 
-  /// Later keys replace earlier ones, as in Kubernetes: also those that `<<` brings. In files of texts a
-  /// mapping's own keys win wherever they stand, as YAML defines it.
+  /// Later keys replace earlier ones, as in Kubernetes, including keys merged by `<<`. With `Scalars.text`, a mapping's
+  /// own keys win regardless of their position, as YAML specifies.
   private mutating func mapping(_ path: FieldPath, depth: Int) throws(YAML.Failure) -> Value {
     var object = Value.Object()
     var merged: Set<String> = []

@@ -9,7 +9,7 @@ final class YAMLEvents {
       case scalar(String, isPlain: Bool)
       case alias(String)
       case sequence, mapping
-      /// Of a sequence, a mapping, the document or the text.
+      /// The end of a sequence, a mapping, the document or the input.
       case end
     }
 
@@ -20,11 +20,11 @@ final class YAMLEvents {
   }
 
   private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
-  /// The parser points into it.
+  /// The parser holds pointers into this buffer.
   private let input: UnsafeMutableBufferPointer<UInt8>
 
   init(_ bytes: [UInt8]) {
-    // One more, so that an empty text has an address.
+    // Allocate one extra byte, so that empty input still has a base address.
     input = .allocate(capacity: bytes.count + 1)
     _ = input.initialize(from: bytes + [0])
     yaml_parser_initialize(parser)
@@ -64,7 +64,7 @@ final class YAMLEvents {
   private static func text(_ pointer: UnsafeMutablePointer<UInt8>?) -> String? { pointer.map { String(cString: $0) } }
 
   private var failure: YAML.Failure {
-    // Of a byte that is no character only the offset is known.
+    // For an invalid character, libyaml reports only the byte offset, not the line.
     let line =
       parser.pointee.error == YAML_READER_ERROR
       ? input.prefix(parser.pointee.problem_offset).count { $0 == UInt8(ascii: "\n") }

@@ -39,7 +39,7 @@ enum YAMLScalar {
     }
   }
 
-  /// What a text without quotes and tag is.
+  /// Resolves a scalar that has neither quotes nor a tag.
   static func plain(_ text: String) -> Value {
     if let value = words[text] { return value }
     guard let first = text.utf8.first, "0123456789+-.".utf8.contains(first), !text.hasPrefix("._") else {
@@ -59,7 +59,7 @@ enum YAMLScalar {
     let sign = text.prefix(text.hasPrefix("-") || text.hasPrefix("+") ? 1 : 0)
     let rest = text.dropFirst(sign.count).lowercased()
     for (mark, radix) in [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)] where rest.hasPrefix(mark) {
-      // The zero keeps a second sign from being taken for the first.
+      // The inserted zero keeps a sign after the prefix, as in `0x-1`, from being parsed as the number's sign.
       return rest.count > mark.count ? Int64("\(sign)0\(rest.dropFirst(mark.count))", radix: radix) : Int64(text)
     }
     return Int64(text)

@@ -52,7 +52,7 @@ public struct BytePattern: Sendable {
   /// - Parameter budget: reduced by the steps taken.
   /// - Returns: each group's range, empty for an unused group; nil if the text doesn't match.
   public func groups(in text: UnsafeRawBufferPointer, budget: inout Int) throws(OverBudget) -> [Range<Int>]? {
-    // All three stay unallocated for a text that differs in the literal start.
+    // `marks`, `visited` and `open` stay unallocated if the text doesn't match the pattern's literal prefix.
     var (marks, visited): ([Int], [UInt64]) = ([], [])
     // Branches still to take. A negative step restores the mark `~step` instead.
     var open: [(step: Int, position: Int)] = []

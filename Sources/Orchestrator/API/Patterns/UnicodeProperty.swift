@@ -2,10 +2,10 @@ import Synchronization
 
 /// The characters of a script, or of a general category by its long name.
 ///
-/// The standard library has the tables, and shows them only to its own regular expressions. So one of those is asked,
-/// about one character at a time.
+/// The standard library has the Unicode tables, but exposes them only through `Regex`. So this class matches one
+/// character at a time against a `Regex`.
 final class UnicodeProperty: @unchecked Sendable {
-  /// By their names in small letters, of which there are some hundreds.
+  /// The properties looked up so far, by lowercase name. Only a few hundred names are valid.
   private static let known = Mutex<[String: UnicodeProperty]>([:])
   private static let rememberedAnswers = 4_096
 
@@ -15,7 +15,8 @@ final class UnicodeProperty: @unchecked Sendable {
 
   private init(_ regex: Regex<AnyRegexOutput>) { self.regex = regex.matchingSemantics(.unicodeScalar) }
 
-  /// Case, blanks, dashes and underscores don't matter. Nil for what is neither.
+  /// Looks up a property, ignoring case, spaces, dashes and underscores. Nil if the name is neither a script nor a
+  /// general category.
   static func named(_ text: String) -> UnicodeProperty? {
     let name = text.lowercased().filter { !" -_".contains($0) }
     guard name.allSatisfy({ $0.isASCII && $0.isLetter }) else { return nil }

@@ -7,9 +7,9 @@ import Synchronization
 /// of the day when Swift was released: they count only for a zone that has no file.
 public final class ZoneDatabase: Sendable {
   enum Limits {
-    /// Real ones have less than 4 KiB.
+    /// Maximum size of a zone file. Real files are smaller than 4 KiB.
     static let fileBytes: Int = 64 << 10
-    /// Names whose answer is kept. Users choose them.
+    /// Maximum number of cached zone names. Users choose the names.
     static let cachedNames: Int = 1_024
     static let nameBytes: Int = 255
   }

@@ -13,11 +13,11 @@ struct Indexer {
     let function: Informer.IndexFunction
     var slots: [String: Set<Slot>] = [:]
 
-    /// Null stands for no object.
+    /// A null `old` means that the object is added, a null `new` that it is removed.
     mutating func move(_ slot: Slot, from old: Value, to new: Value) {
       let before = old.isNull ? [] : function(old)
       let after = new.isNull ? [] : function(new)
-      // Most changes move an object in no index.
+      // Most updates don't change the object's index values.
       if before == after { return }
       for value in before { slots.remove(slot, at: value) }
       for value in after { slots[value, default: []].insert(slot) }
@@ -25,7 +25,7 @@ struct Indexer {
   }
 
   private var slots: [ObjectKey: Slot] = [:]
-  /// By slot; null for those in `freeSlots`.
+  /// Indexed by slot. The slots in `freeSlots` hold null.
   private var objects: [Value] = []
   private var freeSlots: [Slot] = []
   private var indexes: [Index] = []
@@ -75,7 +75,7 @@ struct Indexer {
     indexes.append(index)
   }
 
-  /// - Returns: the object that had the key.
+  /// - Returns: the object previously stored at the key, if any.
   mutating func update(_ object: Value, at key: ObjectKey) -> Value? {
     if let slot = slots[key] { return .some(replace(slot, by: object)) }
     let slot = freeSlots.popLast() ?? Slot(objects.count)

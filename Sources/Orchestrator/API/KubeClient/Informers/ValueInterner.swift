@@ -1,10 +1,11 @@
 import KubeAPI
 import Synchronization
 
-/// Lets cached objects share the parts that a transform has made anew: the containers of a template's pods, say.
+/// Lets cached objects share equal values that a transform has rebuilt, such as the containers of the pods of one
+/// template.
 public final class ValueInterner: Sendable {
   enum Limits {
-    /// Keys whose value is remembered. Beyond this all are forgotten.
+    /// Maximum number of keys. The table is cleared when it is full.
     static let keys = 1_024
   }
 

@@ -1,7 +1,7 @@
 import KubeAPI
 
-/// One holder's time with a Lease. A leader sends it with each write, and the API server refuses the write once another
-/// replica holds the Lease. kube-apiserver ignores the header.
+/// Identifies one leader's term as the holder of a Lease. A leader sends it with each write, and the API server refuses
+/// the write once another replica holds the Lease. kube-apiserver ignores the header.
 public struct LeaderTerm: Sendable, Equatable, LosslessStringConvertible {
   public static let header: String = "martlet-leader-term"
 

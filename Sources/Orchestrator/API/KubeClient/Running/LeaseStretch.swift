@@ -1,7 +1,8 @@
 /// By how much a leader lengthens its lease and renew deadline on an overloaded machine.
 ///
-/// A new term lists every object again. Where the load was what cost the lease, that costs the next one too, for ever.
-/// A replica that lost its lease, and that no other replaced, therefore asks for a longer one until renewals are quick.
+/// A new leader lists every object again. If load made it lose the lease, that listing makes it lose the next lease
+/// too, and so on forever. So a replica that lost its lease, and that no other replica replaced, asks for a longer
+/// lease until renewals are quick.
 struct LeaseStretch: Sendable {
   private static let largestFactor: Int = 8
   /// Quick renewals in a row after which the factor is 1 again: a minute, by default.

@@ -6,11 +6,11 @@ public struct MetricHistogram: Sendable {
   public static let durations: [Double] = (0..<18).map { Double(1 << $0) / 1_000 }
 
   private let bounds: [Double]
-  /// One for each bound, and one for what exceeds the last.
+  /// One count for each bucket, plus one for values above the last bound.
   private var counts: [Int]
   private var sum: Double = 0
 
-  /// - Parameter bounds: upper ones, ascending.
+  /// - Parameter bounds: the buckets' upper bounds, in ascending order.
   public init(bounds: [Double] = MetricHistogram.durations) {
     self.bounds = bounds
     counts = Array(repeating: 0, count: bounds.count + 1)
@@ -30,6 +30,6 @@ public struct MetricHistogram: Sendable {
     page.histogram(name, labels, bounds: bounds, counts: counts, sum: sum, spell: Self.spell)
   }
 
-  /// A whole bound has no fraction, as in Go: rules select `le="1"`.
+  /// Formats a bucket bound. Whole numbers have no decimal point, as in Go, because Prometheus rules select `le="1"`.
   public static func spell(_ bound: Double) -> String { Int(exactly: bound).map { "\($0)" } ?? "\(bound)" }
 }

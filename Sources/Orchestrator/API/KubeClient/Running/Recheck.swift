@@ -1,9 +1,9 @@
 import Synchronization
 
-/// Has a ``Reconciler`` look at its present key again later, even if no event comes.
+/// Asks a ``Reconciler`` to requeue its current key later, even if no event arrives.
 ///
-/// An informer reports nothing of an object that comes and goes between two of its lists. So a worker that relies on an
-/// object which its cache lacks, because it has just created or read the object, can't wait for the deletion's event.
+/// An informer reports no event for an object that is created and deleted between two of its lists. So a worker that
+/// has just created or read an object, and doesn't have it in its cache, can't count on a deletion event.
 public final class Recheck: Sendable {
   static let interval: Duration = .seconds(30)
   @TaskLocal static var current: Recheck?

@@ -7,15 +7,15 @@ import KubeAPI
 /// "Extend the Kubernetes API with CustomResourceDefinitions", "Resource use by validation functions".
 struct RuleCosts {
   enum Limits {
-    /// One rule or one messageExpression.
+    /// The cost budget of one rule or one messageExpression.
     static let expression: Double = 10_000_000
-    /// All of them in one schema.
+    /// The cost budget of all expressions in one schema.
     static let schema: Double = 100_000_000
     /// How many expressions are named where the schema exceeds its budget.
     static let named: Int = 4
   }
 
-  /// What makes an expression the same one after an update, in whichever version and at whichever index.
+  /// Identifies an expression across an update, even if it moves to another API version or list index.
   struct Identity: Hashable {
     let schemaPath: String
     let source: String
@@ -74,7 +74,7 @@ struct RuleCosts {
     Self.total(of: entries) <= Limits.schema && entries.allSatisfy { $0.cost <= Limits.expression }
   }
 
-  /// What exceeds a budget.
+  /// Returns an error for each exceeded budget.
   ///
   /// Earlier releases stored definitions without an estimate. An expression that is stored, and costs no more than
   /// before, isn't refused. It counts towards the total only where the stored totals were within their budget.
@@ -98,7 +98,7 @@ struct RuleCosts {
       let subject = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
       errors.append(.forbidden(root, Self.excess(subject, total / Limits.schema)))
     }
-    // The text doesn't name the expression, so a stored one may have the same text as a new one.
+    // The error message doesn't name the expression, so a stored expression and a new one may produce the same message.
     return errors.map(\.neverTolerated)
   }
 
@@ -108,7 +108,7 @@ struct RuleCosts {
       + "maxProperties, and maxLength where arrays, maps, and strings are declared)"
   }
 
-  /// A number of at least 1 with so many digits behind the point.
+  /// Formats a number of at least 1 with `digits` decimal places.
   private static func decimal(_ number: Double, digits: Int) -> String {
     let text = String(Int((0..<digits).reduce(number) { scaled, _ in scaled * 10 }.rounded()))
     return "\(text.dropLast(digits)).\(text.suffix(digits))"

@@ -1,12 +1,13 @@
 import CEL
 import KubeAPI
 
-// How large values can be, for the cost estimate of rules. Where the schema sets no bound, the size of a request does.
+// Maximum sizes of values, for estimating the cost of rules. If the schema sets no bound, the request size limit
+// applies.
 // Source: Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions", "Resource use by validation
 // functions".
 
 extension StructuralSchema {
-  /// What a request holds between a pair of quotes or brackets.
+  /// The largest request, minus one pair of quotes or brackets.
   private static let contentBytes: Int = Value.Limits.requestBytes - 2
   /// The lengths of JSON strings in the formats that rules see as other types.
   private static let formatBytes: [String: ClosedRange<Int>] = [

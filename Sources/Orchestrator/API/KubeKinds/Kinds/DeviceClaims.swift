@@ -15,9 +15,9 @@ enum DeviceLimits {
   static let attributes = 32
   static let attributeBytes = 64
   static let identifierBytes = 32
-  /// Of an expression, and of a driver's parameters.
+  /// Maximum size of an expression, and of a driver's parameters.
   static let textBytes = 10 * 1024
-  /// Of a slice in which a device has taints or draws from counters.
+  /// Maximum devices in a slice in which any device has taints or consumes counters.
   static let complexDevices: Int = 64
   static let taints: Int = 16
   static let bindingConditions: Int = 4
@@ -26,7 +26,7 @@ enum DeviceLimits {
   static let counterSets: Int = 8
   static let consumedCounterSets: Int = 2
   static let counters: Int = 32
-  /// Of what is reported of one device.
+  /// Maximum conditions and IP addresses in one device's status.
   static let conditions: Int = 8
   static let addresses: Int = 16
   static let interfaceBytes: Int = 256
@@ -92,7 +92,7 @@ struct ResourceClaimStrategy: ResourceStrategy {
     ["driver", "pool", "device", "shareID"].compactMap { device[$0].string }.joined(separator: "/")
   }
 
-  /// What a driver said of a device goes when the claim gives the device back.
+  /// Removes a device's driver-reported status when the device is deallocated from the claim.
   func prepareForStatusUpdate(_ claim: inout Value, from old: Value) {
     standardPrepareForStatusUpdate(&claim, from: old)
     let freed = Set(Self.results(old).map(Self.identity)).subtracting(Self.results(claim).map(Self.identity))
@@ -122,7 +122,8 @@ struct ResourceClaimStrategy: ResourceStrategy {
       if !allocated.contains(identity) {
         validation.errors.append(.invalid(path, .string(identity), "must be an allocated device in the claim"))
       }
-      // An earlier release stored reports by fewer rules, and they must not keep a claim from being released.
+      // An earlier release validated device statuses less strictly. The stored ones must not keep a claim from being
+      // released.
       if status["devices"] == before["devices"] { continue }
       if !reported.insert(identity).inserted {
         validation.errors.append(.duplicate(path.child("deviceID"), .string(identity)))
@@ -209,7 +210,7 @@ extension PodValidation {
         return isUUID && text.allSatisfy("0123456789abcdef-".contains) ? [] : ["must be a lowercase UUID"]
       }
     }
-    // Those of the claim and those of its classes.
+    // The list combines the claim's configurations and those of its device classes, so the limit is doubled.
     validate(
       deviceConfigurations: devices["config"], requests: names, limit: 2 * DeviceLimits.entries, place.child("config"))
     for (entry, path) in items(devices["config"], place.child("config")) {

@@ -71,7 +71,7 @@ struct MutatingPolicyStrategy: ResourceStrategy {
   }
 }
 
-/// Where a mutating policy applies, and by what it is configured there.
+/// A binding selects the resources that a mutating policy applies to, and the policy's parameters.
 struct MutatingPolicyBindingStrategy: ResourceStrategy {
   let hasGeneration = true
   let allowsUnconditionalUpdate = false

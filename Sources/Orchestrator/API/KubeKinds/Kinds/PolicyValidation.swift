@@ -133,11 +133,11 @@ enum MatchResources {
 }
 
 extension AdmissionExpression {
-  /// What is wrong with an expression that somebody writes.
+  /// Validates an expression that a user has written.
   ///
   /// - Parameters:
-  ///   - missing: what is said where there is none.
-  ///   - limit: its greatest length in bytes.
+  ///   - missing: the error detail for an empty expression.
+  ///   - limit: the expression's maximum length in bytes.
   func problems(
     _ path: FieldPath, _ missing: String, limit: Int = .max
   ) -> [FieldError] {

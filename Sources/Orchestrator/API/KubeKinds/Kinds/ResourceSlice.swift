@@ -70,7 +70,7 @@ extension PodValidation {
   static let deviceEffects: [String] = ["NoExecute", "NoSchedule", "None"]
   fileprivate static let nodeFields: [String] = ["nodeName", "nodeSelector", "allNodes"]
 
-  /// Which nodes reach a slice's devices, or one device, said in one way.
+  /// Validates the node selection of a slice or of one device: exactly one of the selection fields must be set.
   fileprivate mutating func validate(nodesOf spec: Value, or flags: [String] = [], _ path: FieldPath) {
     if spec["nodeName"] == "" {
       errors.append(.invalid(path.child("nodeName"), "", "must be either unset or set to a non-empty string"))
@@ -182,7 +182,7 @@ extension PodValidation {
     }
   }
 
-  /// An identifier as in C, with a driver's name and a slash in front or without.
+  /// Validates an attribute name: a C identifier, optionally prefixed by a driver name and a slash.
   mutating func validate(attributeName name: String, _ path: FieldPath) {
     if name.isEmpty { return errors.append(.required(path, "name required")) }
     let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)

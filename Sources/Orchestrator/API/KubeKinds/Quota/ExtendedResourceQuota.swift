@@ -8,14 +8,14 @@ import KubeAPI
 /// controller counts again when they change. Source: Kubernetes, "Resource Quotas"; KEP-5004.
 public struct ExtendedResourceQuota: Sendable {
   private let classes: [DeviceClassView]
-  /// How many such claims each pod controls, by the pod's UID.
+  /// The number of extended resource claims that each pod controls, by the pod's UID.
   private let claimCounts: [String: Int]
   private let known: Set<String>
   private let pod: @Sendable (_ name: String) -> Value?
 
   /// - Parameters:
-  ///   - claims: those of one namespace.
-  ///   - pod: finds a pod there.
+  ///   - claims: the ResourceClaims of one namespace.
+  ///   - pod: looks up a pod in that namespace.
   public init(classes: [Value], claims: [Value], pod: @escaping @Sendable (_ name: String) -> Value?) {
     (self.classes, self.pod) = (classes.map(DeviceClassView.init), pod)
     claimCounts = claims.compactMap { Self.owner(of: $0)?["uid"].string }.reduce(into: [:]) { $0[$1, default: 0] += 1 }

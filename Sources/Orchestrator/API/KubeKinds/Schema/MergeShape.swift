@@ -1,11 +1,12 @@
 import KubeAPI
 
-/// A place in an object as server-side apply sees it: what is one value, and what has parts with owners of their own.
+/// A position in an object as server-side apply sees it: whether the value is atomic, or has parts that are owned
+/// separately.
 ///
-/// It is a cursor over the schema of a built-in or a custom kind, and allocates nothing. Source: Kubernetes,
+/// It is a cursor over the schema of a built-in kind or a custom resource, and allocates nothing. Source: Kubernetes,
 /// "Server-Side Apply", merge strategy.
 public struct MergeShape: Sendable {
-  /// What a value in this place may be, besides null.
+  /// The type that a non-null value at this position must have.
   public enum Form: Sendable {
     case string, number, bool
     /// A string, a number or a boolean.
@@ -18,7 +19,7 @@ public struct MergeShape: Sendable {
     case builtIn(FieldType, FieldSchema?)
     /// `isResource`: it has `apiVersion`, `kind` and `metadata`. `isOpen`: it or a parent preserves unknown fields.
     case custom(StructuralSchema, isResource: Bool, isOpen: Bool)
-    /// No schema says anything: maps have parts, lists are atomic.
+    /// No schema applies: maps are granular and lists are atomic.
     case unknown
   }
 
@@ -85,7 +86,7 @@ public struct MergeShape: Sendable {
     }
   }
 
-  /// The place of a map's member; nil where there may be no such member.
+  /// The shape of a map's member; nil if the schema doesn't allow that member.
   public func member(_ name: String) -> MergeShape? {
     switch source {
     case .unknown: return undeclared
@@ -149,7 +150,7 @@ public struct MergeShape: Sendable {
   /// A key field with a longer default counts as having none.
   private static let keyDefaultBytes: Int = 256
 
-  /// What a key field of a list element counts as where it is left out; null for nothing.
+  /// The value assumed for a list element's key field when the field is omitted; null if there is none.
   public func defaultKey(_ name: String) -> Value {
     switch source {
     case .custom(let schema, _, _):
@@ -167,8 +168,8 @@ public struct MergeShape: Sendable {
 
   // MARK: Missing values
 
-  /// What a member that is left out has in Kubernetes' Go types; nil where it is really missing. Nobody sets such a
-  /// member by being the first to write its parent.
+  /// The value that an omitted member has in Kubernetes' Go types; nil if it is absent there too. A field manager
+  /// doesn't come to own such a member just by being the first to write its parent.
   public func implied(_ name: String) -> Value? {
     guard case .builtIn(.object(let id), _) = source else { return nil }
     let type = SchemaCatalog.kubernetes[id]
@@ -202,7 +203,7 @@ public struct MergeShape: Sendable {
     if case .builtIn(_, let field?) = source { field.omitsZero } else { false }
   }
 
-  /// Whether a null here is an error: a custom kind's schema neither allows it nor has a default for it.
+  /// Whether a null here is an error: a custom resource's schema neither allows it nor has a default for it.
   public var refusesNull: Bool {
     guard case .custom(let schema, _, _) = source else { return false }
     return !schema.isNullable && schema.preset.isNull && schema.form != .any

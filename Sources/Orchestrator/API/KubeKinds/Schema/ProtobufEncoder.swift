@@ -3,11 +3,12 @@ import Primitives
 
 /// Turns an object's JSON into its protobuf message in one pass, by the schema's field numbers. No value is built.
 ///
-/// What JSON has is written, and no more: Go reads a missing field as its zero. Fields come in the order of the JSON.
-/// Each field of an embedded struct gets a message of its own, and readers merge these, as protobuf demands. What the
-/// schema doesn't know, or knows as another type, is left out.
+/// Only the fields present in the JSON are written: Go reads a missing field as its zero value. Fields keep the order
+/// of the JSON. Each field of an embedded struct gets a message of its own, and readers merge these, as protobuf
+/// requires. Fields that the schema doesn't have, or has with another type, are skipped.
 ///
-/// The JSON is a server's own: well-formed, and within `Value.Limits.nestingDepth`. Other bytes give some message.
+/// The JSON must come from the server itself: well-formed, and within `Value.Limits.nestingDepth`. Other input produces
+/// an unspecified message.
 struct ProtobufEncoder {
   private let json: UnsafeBufferPointer<UInt8>
   private var position = 0
@@ -25,7 +26,7 @@ struct ProtobufEncoder {
       var encoder = ProtobufEncoder(json)
       encoder.bytes.reserveCapacity(json.count)
       if encoder.peek() == brace { encoder.putMembers(of: type) }
-      // Messages are kept: without room to spare.
+      // Messages are cached, so copy the bytes to drop the spare capacity.
       return encoder.bytes.withUnsafeBufferPointer { Array($0) }
     }
   }
@@ -121,7 +122,7 @@ struct ProtobufEncoder {
       let type = catalog[id]
       guard catalog !== SchemaCatalog.kubernetes, type.isChoice else { return putMembers(of: type) }
       let shape = first == Self.brace ? "object" : first == Self.bracket ? "list" : "flag"
-      // A schema for more properties allows them.
+      // A schema given for `additionalProperties` implies that they are allowed, so set the flag too.
       if shape == "object", let flag = type.field("flag") { put(integer: 1, flag.numbers[0]) }
       if let field = type.field(shape) { put(field) } else { skip() }
     case .array(let element): putElements(element, 1)
@@ -185,7 +186,8 @@ struct ProtobufEncoder {
 
   // MARK: Reading
 
-  /// The first byte of what comes next; zero at the end. Commas and colons say nothing that the order doesn't.
+  /// The first byte of the next token; zero at the end. Commas and colons are skipped, since the order of the tokens
+  /// implies them.
   private mutating func peek() -> UInt8 {
     while position < json.count {
       let byte = json[position]
@@ -242,7 +244,7 @@ struct ProtobufEncoder {
         depth -= 1
         position += 1
       default:
-        // A number or a word.
+        // A number, `true`, `false` or `null`.
         repeat { position += 1 } while position < json.count && Self.isInWord(json[position])
       }
     } while depth > 0 && position < json.count

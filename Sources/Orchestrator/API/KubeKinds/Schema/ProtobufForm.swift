@@ -15,7 +15,7 @@ public struct ProtobufForm: Sendable {
   /// What precedes the message's field in a body.
   private let head: [UInt8]
 
-  /// - Returns: nil for kinds without a protobuf form: custom ones, tables.
+  /// - Returns: nil for kinds without a protobuf form: custom resources and Tables.
   public init?(_ kind: GroupVersionKind) {
     if kind == Self.partialMetadata.kind {
       self = .partialMetadata
@@ -50,7 +50,7 @@ public struct ProtobufForm: Sendable {
     return TypeSchema(name: metadata, fields: [FieldSchema(name: "metadata", type: type, numbers: [1])])
   }
 
-  /// The same for forms that make the same messages.
+  /// Equal for any two forms that encode an object to the same message.
   public var id: ObjectIdentifier { ObjectIdentifier(type) }
 
   /// An object's fields. O(n).
@@ -70,7 +70,7 @@ public struct ProtobufForm: Sendable {
     return bytes
   }
 
-  /// What stands before the items of that list.
+  /// The bytes of an encoded list that precede its items.
   public func listBeginning(_ messages: [[UInt8]], metadata: Value) -> [UInt8] {
     let first = ProtobufEncoder.encode((["metadata": metadata] as Value).json, as: Self.listHead)
     let size = messages.reduce(first.count) { $0 + Self.fieldSize($1.count) }
@@ -84,7 +84,7 @@ public struct ProtobufForm: Sendable {
     bytes += message
   }
 
-  /// - Parameter hasLength: false where something else parts the events: a WebSocket.
+  /// - Parameter hasLength: whether to write a length prefix; false on a WebSocket, whose messages delimit the events.
   public func appendEvent(_ type: String, _ message: [UInt8], hasLength: Bool, to bytes: inout [UInt8]) {
     let body = bodySize(message)
     if hasLength {
@@ -116,6 +116,6 @@ public struct ProtobufForm: Sendable {
     return bytes
   }
 
-  /// Of a field with a number below 16 and so many bytes.
+  /// The encoded size of a field with `length` bytes of content and a field number below 16.
   private static func fieldSize(_ length: Int) -> Int { 1 + ProtobufEncoder.varintSize(length) + length }
 }

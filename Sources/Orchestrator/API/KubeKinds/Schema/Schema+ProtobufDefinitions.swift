@@ -1,9 +1,11 @@
 // swift-format-ignore-file
 
 extension SchemaCatalog {
-  /// The protobuf messages of the schemas in CustomResourceDefinitions, which are any JSON to the rest of the program.
+  /// The protobuf messages of the schemas in CustomResourceDefinitions. The rest of the program treats these schemas as
+  /// arbitrary JSON.
   ///
-  /// A type whose name begins with `Choice` is one of its fields in JSON: an object, a list or a flag.
+  /// A type whose name begins with `Choice` is a union, and its JSON is the value of one of its fields: an object, a
+  /// list or a flag.
   static let definitionSchemas = SchemaCatalog(tables: [#"""
 :Schema
 id=s;Z;N1
@@ -80,6 +82,6 @@ extension TypeSchema {
 extension FieldSchema {
   /// It is the first type of `SchemaCatalog.definitionSchemas`.
   var holdsSchema: Bool { name == "openAPIV3Schema" }
-  /// Of metrics.k8s.io: nanoseconds in a message of their own.
+  /// The `window` field of metrics.k8s.io is encoded as nanoseconds in a message of its own.
   var holdsDuration: Bool { name == "window" }
 }

@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// The places in a type's objects where fields lie whose feature gates are off, by `Feature.api`.
+/// The paths of a type's fields whose feature gates are off, according to `Feature.api`.
 ///
 /// Those fields are in the schema, so a manifest that has them passes strict validation. A write then drops them, unless
 /// the stored object already uses them: it may come from a kube-apiserver with the gate on.
@@ -9,10 +9,10 @@ struct GatedFields: Sendable {
   /// The members to follow, in turn; `*` is every element of a list or a map.
   private typealias Path = ArraySlice<String>
 
-  /// The members that are gated, with nil, and those that contain gated ones.
+  /// The gated members, whose `within` is nil, and the members that contain gated fields.
   private var members: [(name: String, within: GatedFields?)] = []
 
-  /// Builds the trees of one version. Kinds share those of the types that they have in common.
+  /// Builds the trees for one Kubernetes version. Kinds share the subtrees of the types that they have in common.
   struct Builder {
     let names: Set<String>
     private let owners: Set<Substring>
@@ -82,7 +82,7 @@ struct GatedFields: Sendable {
     return found
   }
 
-  /// Of containers' own restart policies only that of sidecars is not gated.
+  /// Drops container-level restart policies. Only a sidecar's `Always` is not gated.
   private static func dropRestartPolicies(of list: Path, from object: inout Value, old: Value) {
     func isGated(_ container: Value) -> Bool {
       container.has("restartPolicy") && (list.last == "containers" || container["restartPolicy"] != "Always")
@@ -103,7 +103,8 @@ struct GatedFields: Sendable {
     }
   }
 
-  /// A `lifecycle` that held nothing else goes too, unless an earlier release stored it empty: a pod's can't change.
+  /// Drops `stopSignal`, and the `lifecycle` too if that leaves it empty. An empty `lifecycle` that an earlier release
+  /// stored is kept, because a pod's `lifecycle` is immutable.
   private static func dropStopSignals(from containers: inout Value, old: Value) {
     for index in containers.elements.indices where containers[index]["lifecycle"].has("stopSignal") {
       containers[index]["lifecycle"].remove("stopSignal")
@@ -119,7 +120,7 @@ struct GatedFields: Sendable {
     return value.find(step).map { has(path.dropFirst(), $0) } ?? false
   }
 
-  /// Changes the values that are there at the end of a path.
+  /// Applies `change` to each existing value that the path leads to.
   private static func update(_ path: Path, in value: inout Value, _ change: (inout Value) -> Void) {
     guard let step = path.first else { return change(&value) }
     if step == "*" {

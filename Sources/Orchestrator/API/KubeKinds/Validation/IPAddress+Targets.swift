@@ -1,8 +1,8 @@
 import Primitives
 
 extension IPAddress {
-  /// What is wrong with an address to which others are to be sent: on the way there it would mean another machine, or
-  /// what only the sender can reach.
+  /// Validates an address that clients will be directed to. Rejects addresses that would mean a different machine to
+  /// each client, or that only the sender can reach: unspecified, loopback and link-local ones.
   static func targetProblems(_ text: String) -> [String] {
     guard let (number, isV6) = plainNumber(text) else { return ["must be a valid IP address"] }
     if number == 0 { return ["may not be unspecified (\(text))"] }

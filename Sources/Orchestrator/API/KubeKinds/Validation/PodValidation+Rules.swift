@@ -3,7 +3,8 @@ import Primitives
 
 /// Small rules that the fields of all kinds share.
 extension PodValidation {
-  /// A value out of a list, which the message names in its order; the empty one is missing where `isRequired`.
+  /// Checks that a value is in `list`, which the error prints in the given order. With `isRequired`, an empty value is
+  /// reported as missing.
   mutating func supported(
     _ value: Value, _ list: [String], _ path: FieldPath, isRequired: Bool = false
   ) {
@@ -29,7 +30,7 @@ extension PodValidation {
     if value.isEmpty { errors.append(.required(path, detail)) } else { check(value, path, rule: rule) }
   }
 
-  /// A name that follows a rule; a missing one is judged as the empty one.
+  /// Checks a name against a rule. A missing name is checked as the empty string.
   mutating func check(_ value: Value, _ path: FieldPath, rule: (String) -> [String]) {
     for problem in rule(value.string ?? "") { errors.append(.invalid(path, value.asText, problem)) }
   }
@@ -39,7 +40,7 @@ extension PodValidation {
     for field in fields where object[field].isEmpty { errors.append(.required(path.child(field))) }
   }
 
-  /// The elements of a list with their paths. Refuses a list that is too long, and then gives none.
+  /// The elements of a list with their paths. If the list is too long, records an error and returns no elements.
   ///
   /// - Parameter key: the field that no two elements may share.
   mutating func items(
@@ -59,7 +60,7 @@ extension PodValidation {
     }
   }
 
-  /// A list of texts in which none comes twice.
+  /// Checks that a list of strings has no duplicates.
   mutating func distinct(_ list: Value, _ path: FieldPath) {
     var seen: Set<String> = []
     for (index, text) in list.strings.enumerated() where !seen.insert(text).inserted {
@@ -96,7 +97,7 @@ enum TextRule {
     IPAddress.isValid(text) ? [] : ["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]
   }
 
-  /// An address to which others are sent.
+  /// Validates an IP address that clients will be directed to.
   static func targetAddress(_ text: String) -> [String] {
     IPAddress.isValid(text) ? IPAddress.targetProblems(text) : address(text)
   }

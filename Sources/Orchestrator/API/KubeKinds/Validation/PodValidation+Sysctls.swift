@@ -16,7 +16,7 @@ extension PodValidation {
       } else if !seen.insert(name).inserted {
         errors.append(.duplicate(path, .string(name)))
       }
-      // Whether the node lets pods set what is the machine's is for the node to say.
+      // The node, not validation, decides whether pods may set sysctls that affect the whole machine.
       let parameter = SysctlName(name)
       if let namespace = parameter.namespace, !parameter.isOwn(in: spec) {
         let field = namespace == .net ? "hostNetwork" : "hostIPC"

@@ -150,7 +150,7 @@ extension PodValidation {
     }
   }
 
-  /// A file in a volume. Names that begin with two dots are the node's own.
+  /// Validates the path of a file in a volume. Names that begin with `..` are reserved for the node.
   private mutating func validateLocalPath(_ value: Value, _ path: FieldPath) {
     required(value, path) { text in
       TextRule.descendingPath(text)

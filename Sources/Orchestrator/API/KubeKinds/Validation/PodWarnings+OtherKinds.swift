@@ -1,10 +1,10 @@
 import KubeAPI
 import Primitives
 
-// The warnings about what pods use: services, volumes and their classes.
+// Warnings about the kinds that pods use: services, volumes and their classes.
 
 extension PodWarnings {
-  /// - Parameter kind: a built-in one. What is odd about a template of pods is told by `about(_:at:)`.
+  /// - Parameter kind: a built-in kind. Warnings about pod templates come from `about(_:at:)`.
   public static func about(_ object: Value, ofKind kind: String) -> [String] {
     var warnings = PodWarnings()
     let (spec, path) = (object["spec"], FieldPath("spec"))
@@ -90,7 +90,7 @@ extension PodWarnings {
     }
   }
 
-  /// With bits set behind its prefix, a block may mean a network or one machine.
+  /// Warns about a CIDR with host bits set, which could mean either the network or the single address.
   mutating func checkBlock(_ value: Value, _ path: FieldPath) {
     guard let text = value.string, let block = CIDR(text), block != block.masked else { return }
     let single = "\(text.prefix { $0 != "/" })/\(block.isV6 ? 128 : 32)"

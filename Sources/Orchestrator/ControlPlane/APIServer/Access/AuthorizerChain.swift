@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// What an authorizer, or all of them, say to a request.
+/// The decision of one authorizer, or of the whole chain, on a request.
 struct AccessDecision: Sendable {
   enum Verdict {
     case allow, deny, noOpinion
@@ -17,7 +17,7 @@ struct AccessDecision: Sendable {
     return [info.refusal(for: user), reason, failure ?? ""].filter { !$0.isEmpty }.joined(separator: ": ")
   }
 
-  /// Of a SubjectAccessReview.
+  /// The decision as the `status` of a SubjectAccessReview.
   var status: Value {
     var status: Value = ["allowed": Value(verdict == .allow)]
     if verdict == .deny { status["denied"] = true }
@@ -27,8 +27,8 @@ struct AccessDecision: Sendable {
   }
 }
 
-/// The authorizers in their order, where webhooks are among them. The first that allows or denies decides.
-/// Members of `system:masters` pass before all, so no webhook can lock the administrator out.
+/// The ordered list of authorizers, used when it includes webhooks. The first authorizer that allows or denies decides.
+/// Members of `system:masters` are allowed before any is asked, so no webhook can lock the administrator out.
 struct AuthorizerChain: Sendable {
   enum Link: Sendable {
     case node, roles
@@ -40,7 +40,7 @@ struct AuthorizerChain: Sendable {
 
   /// - Parameters:
   ///   - selectors: see ``AuthorizationWebhook/spec(of:by:selectors:)``.
-  ///   - nodes: nil leaves out what a node may read because of its pods.
+  ///   - nodes: if nil, a node gets no access to objects on the grounds that its pods use them.
   func decide(
     _ info: RequestInfo, by user: UserInfo, selectors: Value = .null, nodes: NodeAuthorizer? = nil
   ) async -> AccessDecision {

@@ -4,13 +4,13 @@ import Synchronization
 
 /// Knows which Secrets the Ingresses of our classes name. Nodes may read their certificates and password hashes.
 ///
-/// Each question first takes in the cache's events since the last one. So an answer is as new as the cache, and costs
-/// the same for any number of Ingresses.
+/// Each query first applies the watch cache's events since the previous query. So a result is as fresh as the cache,
+/// and costs the same for any number of Ingresses.
 final class IngressCertificates: Sendable {
   private struct Index {
-    /// The cache's own, when the index was brought up to date; nil before.
+    /// The watch cache's position at the last update of the index; nil before the first update.
     var position: (beginning: Revision, revision: Revision)?
-    /// By `key` of a Secret and by class name, how often Ingresses name it. No count is zero.
+    /// The number of references from Ingresses, by the Secret's `key` and then by class name. No count is zero.
     var uses: [String: [String?: Int]] = [:]
 
     mutating func count(_ object: StoredObject, by step: Int) {

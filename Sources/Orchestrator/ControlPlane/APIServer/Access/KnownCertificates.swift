@@ -3,7 +3,7 @@ import KubeAPI
 import KubeClient
 import Prometheus
 
-/// The client certificates whose subject has been read, and how much life those of requests had left.
+/// A cache of parsed client certificates, and a histogram of the remaining lifetime of each request's certificate.
 ///
 /// A request only increments its certificate's count. The histogram catches up when it is scraped.
 struct KnownCertificates: Sendable {

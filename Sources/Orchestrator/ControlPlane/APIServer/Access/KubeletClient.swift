@@ -1,11 +1,14 @@
-/// The API server as a client of kubelets. A real kubelet verifies its certificate, and then asks whether that user may
-/// call it. The common name alone gives no right: it is outside `system:`, so a provider's user may have it, too.
+/// The API server's identity as a client of kubelets. A real kubelet verifies the server's client certificate, and then
+/// asks whether that user may call it. The common name alone grants nothing: it has no `system:` prefix, so a user of
+/// an OpenID provider could have the same name.
 enum KubeletClient {
-  /// In the certificate that the cluster issues. It has the default rules of `system:kubelet-api-admin`.
+  /// The group in the client certificate that the cluster issues. It has the default rules of
+  /// `system:kubelet-api-admin`.
   static let group: String = "system:kubelet-api-admins"
 
-  /// The user of a SubjectAccessReview, with `group` where a kubelet has seen a certificate that has only the name: one
-  /// of an earlier release, or a given one. No provider's claim can be mapped to the key that says so.
+  /// Adds `group` to the user of a SubjectAccessReview if the kubelet saw a certificate with only the common name, as
+  /// issued by an earlier release or supplied by the operator. The `credential-id` extra proves that a certificate was
+  /// used: no OpenID claim can be mapped to that key.
   static func completing(_ user: UserInfo) -> UserInfo {
     guard user.name == ClusterPKI.nodeClientName,
       user.extra["authentication.kubernetes.io/credential-id"]?.first?.hasPrefix("X509SHA256=") == true

@@ -2,8 +2,8 @@ import IngressRules
 import KubeAPI
 import Primitives
 
-/// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may use the objects that have to
-/// do with it. Whoever takes a machine over gets no others.
+/// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may use only the objects related
+/// to it. An attacker who takes over a machine gets no other objects.
 ///
 /// | resource | verbs | only |
 /// |---|---|---|
@@ -15,8 +15,9 @@ import Primitives
 /// | volumeattachments | get | its own |
 /// | resourceslices | get, update, patch, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
-/// Every node also serves Ingresses. So it may read the TLS Secrets that those of our class name: each by its name, or
-/// all of them through `IngressCertificateHandler`. For network policies and local volumes, see `NodeReadFilter`.
+/// Every node also serves Ingresses. So it may read the TLS Secrets that Ingresses of our class refer to: each by its
+/// name, or all of them through `IngressCertificateHandler`. For network policies and local volumes, see
+/// `NodeReadFilter`.
 ///
 /// `NodeRestriction` limits what nodes write. Source: Kubernetes, "Using Node Authorization".
 struct NodeAuthorizer: Sendable {
@@ -30,7 +31,7 @@ struct NodeAuthorizer: Sendable {
     certificates = IngressCertificates(reader.cache)
   }
 
-  /// Why a user may not do what a request asks; nil where nothing is against it. A node may read what its pods need.
+  /// The reason why a request is denied; nil if it is allowed. A node may read the objects that its pods need.
   ///
   /// - Complexity: O(*n*) in the pods of the object's namespace, for a node.
   func refusal(

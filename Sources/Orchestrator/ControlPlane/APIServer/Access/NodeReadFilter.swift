@@ -11,9 +11,9 @@ import Synchronization
 /// | agent | persistentvolumeclaims | those that this node is to provision |
 /// | agent | persistentvolumes | those that it has provisioned |
 ///
-/// The server filters, so workers of earlier releases are limited too, and go on working. Other clients get Kubernetes'
-/// 403, since they would take the answer for complete. That is all that the User-Agent decides: whoever has the
-/// credentials can send it.
+/// The server does the filtering, so workers of earlier releases are limited too, and keep working. Other clients get
+/// Kubernetes' 403, since they would mistake the filtered response for a complete one. The User-Agent decides only
+/// this, and protects nothing: anyone with the node's credentials can send it.
 struct NodeReadFilter: Sendable {
   enum Resource: String, Sendable {
     case pods
@@ -34,7 +34,7 @@ struct NodeReadFilter: Sendable {
   private let resource: Resource
   private let node: String
 
-  /// Nil for a call that gets whole objects, and all of them.
+  /// Nil if the call's response is not filtered.
   init?(_ call: ResourceCall) {
     guard let resource = call.info.filteredForNodes, let node = call.user.nodeName else { return nil }
     (self.resource, self.node) = (resource, node)
@@ -43,7 +43,7 @@ struct NodeReadFilter: Sendable {
   /// Reads nothing but the object, so the cache may call it under its lock.
   func includes(_ object: StoredObject) -> Bool { resource == .pods || excerpt(of: object).nodeName == node }
 
-  /// What the node gets of an object that is included.
+  /// The view of an included object that is sent to the node.
   func shown(_ object: StoredObject) -> StoredObject { resource == .pods ? excerpt(of: object) : object }
 
   func shown(_ notice: Watcher.Notice) -> Watcher.Notice {
@@ -54,7 +54,8 @@ struct NodeReadFilter: Sendable {
     }
   }
 
-  /// A pod cut down; a claim or a volume with its provisioner's node as `nodeName`. Parsed once for all nodes.
+  /// A pod reduced to its network fields, or a claim or volume with its provisioning node as `nodeName`. The result is
+  /// cached, so the object is parsed once for all nodes.
   private func excerpt(of object: StoredObject) -> StoredObject {
     if let known = object.nodeExcerpt.withLock({ $0 }) { return known }
     let value: Value = object.value

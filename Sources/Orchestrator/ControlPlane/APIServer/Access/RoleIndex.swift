@@ -37,7 +37,8 @@ struct RoleIndex {
   private var sources: [Source]
   /// By namespace ("" for the cluster) and subject, in the order of the bindings' keys. No level is empty.
   private var grants: [String: [String: [Grant]]] = [:]
-  /// By the role's key. Cluster roles are apart, since a change of one may change those that aggregate it.
+  /// Rules by the role's key. ClusterRoles are cached separately, since a change to one may change the ClusterRoles
+  /// that aggregate it.
   private var roleRules: [String: [AccessRule]] = [:]
   private var clusterRoleRules: [String: [AccessRule]] = [:]
   /// How many roles and bindings were parsed.
@@ -48,7 +49,7 @@ struct RoleIndex {
     sources = Place.allCases.map { Source(place: $0, change: cache.followChanges(below: $0.rawValue)) }
   }
 
-  /// What a user has everywhere, and in a namespace unless that is empty.
+  /// The user's cluster-wide grants, plus the grants in `namespace` unless it is empty.
   mutating func grants(of user: UserInfo, in namespace: String) -> [Grant] {
     update()
     var found: [Grant] = []
@@ -106,11 +107,11 @@ struct RoleIndex {
     if grants[namespace]?.isEmpty == true { grants[namespace] = nil }
   }
 
-  /// A service account is the user of its name.
+  /// The index key of a binding's subject. A service account is indexed under its user name.
   private static func key(ofSubject subject: Value, _ namespace: String) -> String {
     let name: String = subject["name"].string ?? ""
     guard subject["kind"] == "ServiceAccount" else { return "\(subject["kind"].string ?? ""):\(name)" }
-    // Without a namespace it is the binding's.
+    // A service account subject without a namespace is in the binding's namespace.
     let home: String = subject["namespace"].isEmpty ? namespace : subject["namespace"].string ?? ""
     return "User:system:serviceaccount:\(home):\(name)"
   }
@@ -140,7 +141,8 @@ struct RoleIndex {
     let selected: [StoredObject] = cache.list(prefix: place.rawValue, namespace: nil).objects.filter { other in
       !seen.contains(other.name) && selectors.contains { $0.matches(other.labels) }
     }
-    // The controllers write these rules into the role a little later: they count at once, and once.
+    // The controllers copy the aggregated rules into the role a little later. Apply them immediately, and skip the ones
+    // already copied.
     return own
       + selected.flatMap { aggregatedRules(of: $0, at: place, seen: seen.union([$0.name])) }.filter {
         !own.contains($0)

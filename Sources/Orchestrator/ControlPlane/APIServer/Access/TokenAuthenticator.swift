@@ -46,19 +46,20 @@ struct TokenAuthenticator: Sendable {
       tokens.noteUse(of: claims, by: user, now: now())
       return user
     } catch {
-      // Who can't be asked for isn't let in.
+      // Fail closed: reject the token if its objects can't be looked up.
       return nil
     }
   }
 
-  /// Whether a Secret keeps a legacy token good. kube-controller-manager labels those that were unused for a year.
+  /// Whether a legacy token is still valid according to its Secret. kube-controller-manager labels a Secret as invalid
+  /// once its token has been unused for a year.
   private static func holds(_ secret: Value, _ token: String) -> Bool {
     !AnyObjectView(secret).isBeingDeleted && secret["data"]["token"].string == Base64.encode(token.utf8)
       && secret["metadata"]["labels"]["kubernetes.io/legacy-token-invalid-since"].isEmpty
   }
 
-  /// Labels a legacy token's Secret with today's date, so that kube-controller-manager doesn't end the token. A write
-  /// that fails is made up for at the next use.
+  /// Labels a legacy token's Secret with today's date, so that kube-controller-manager doesn't invalidate the token. A
+  /// failed write is retried at the token's next use.
   private func noteUse(of secret: Value) async {
     let (label, today, view) = ("kubernetes.io/legacy-token-last-used", Self.day(of: now()), AnyObjectView(secret))
     guard view.labels[label] != today,
@@ -76,7 +77,8 @@ struct TokenAuthenticator: Sendable {
   /// Such as `2026-01-31`.
   static func day(of time: Timestamp) -> Value { Value(String(time.description.prefix(10))) }
 
-  /// Whether an object should have been gone for a minute: what holds it keeps its tokens no longer.
+  /// Whether an object's deletionTimestamp is more than a minute in the past. Its tokens are then invalid, even if
+  /// something still blocks the deletion.
   private func isLongGone(_ object: Value) -> Bool {
     guard let end = object["metadata"]["deletionTimestamp"].timestamp else { return false }
     return now().since(end) > .seconds(60)

@@ -15,7 +15,7 @@ struct TokenKey: Sendable {
   }
 
   private let material: Material
-  /// By which others find the key among those that are published: the hash of its DER form, as Kubernetes has it.
+  /// The key ID, by which verifiers find the key in the published set: the hash of its DER form, as in Kubernetes.
   let identifier: String
 
   private init(_ material: Material) {

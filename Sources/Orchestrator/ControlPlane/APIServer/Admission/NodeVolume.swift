@@ -4,7 +4,7 @@ import KubeAPI
 enum NodeVolume {
   static let hostKey: String = "kubernetes.io/hostname"
 
-  /// The node that is asked for a claim's volume; nil where none is.
+  /// The node selected to provision a claim's volume; nil if there is none.
   static func provisioner(ofClaim object: Value) -> String? {
     let claim = VolumeClaimView(object)
     return claim.annotations[VolumeClaimView.provisionerKey].string == StorageClassView.localProvisioner
@@ -20,10 +20,10 @@ enum NodeVolume {
     return metadata["labels"][hostKey].string
   }
 
-  /// What a node's new volume must be and isn't; nil where the node may create it.
+  /// The requirement that a node's new volume violates; nil if the node may create the volume.
   ///
-  /// The affinity protects the other machines: pods there would mount the path. Only the node knows its data directory,
-  /// so the path is judged by its end.
+  /// The node affinity protects the other machines: without it, their pods would mount the path. Only the node knows
+  /// its data directory, so only the path's suffix is checked.
   static func unmetRule(of volume: Value, by node: String, for claim: VolumeClaimView) -> String? {
     let spec: Value = volume["spec"]
     let name: String = "pvc-\(claim.uid)"

@@ -18,7 +18,7 @@ struct AuditEvent: Sendable {
     var bytes: [UInt8]
     var contentType: String
 
-    /// Null where it is no object in a form that the API knows.
+    /// The decoded body; null if it is not an object in an encoding that the API supports.
     var value: Value {
       if contentType.hasPrefix(ProtobufObject.mediaType) { return (try? ProtobufObject.decode(bytes)) ?? .null }
       if let value = try? Value(json: bytes) { return value }
@@ -59,7 +59,7 @@ struct AuditEvent: Sendable {
       ? agent : String(decoding: agent.utf8.prefix(Limits.userAgentBytes), as: UTF8.self) + "...TRUNCATED"
   }
 
-  /// What proxies or the client claim, and last the peer, which alone can be trusted.
+  /// The addresses claimed in proxy headers, followed by the peer's address. Only the last can be trusted.
   private static func sourceAddresses(of request: HTTPRequest) -> [String] {
     var addresses = request.fields.elements(of: "X-Forwarded-For").filter(IPAddress.isValid)
     if let real = request.fields["X-Real-Ip"], IPAddress.isValid(real), !addresses.contains(real) {

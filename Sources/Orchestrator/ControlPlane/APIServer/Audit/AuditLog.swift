@@ -10,9 +10,9 @@ import Synchronization
 /// When the queue is half full, new events lose their bodies. When it is full they are dropped, and counted.
 final class AuditLog: Sendable {
   enum Limits {
-    /// Of the events that wait: some 16,000 without bodies.
+    /// Maximum memory for queued events: enough for about 16,000 without bodies.
     static let queueBytes = 32 << 20
-    /// How often the server's log tells of lost events.
+    /// How often lost events are reported in the server's log.
     static let complaintInterval: Duration = .seconds(60)
     /// How long a server that stops waits for the disk.
     static let flushWait: Duration = .seconds(3)
@@ -20,7 +20,7 @@ final class AuditLog: Sendable {
 
   private struct State {
     var waiting: [AuditEvent] = []
-    /// Of `waiting`, and of what the thread has taken and not yet written.
+    /// The size of `waiting`, plus the events that the writer thread has taken and not yet written.
     var bytes = 0
     var events = 0
     var lost = 0

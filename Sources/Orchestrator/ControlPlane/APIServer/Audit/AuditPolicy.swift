@@ -11,10 +11,10 @@ enum AuditLevel: String, Sendable {
 /// When in a request's life an event is recorded.
 enum AuditStage: String, Sendable {
   case requestReceived = "RequestReceived"
-  /// Of watches and other streams, and of a request whose sender is not known.
+  /// Recorded for watches and other streams, and for requests that fail to authenticate.
   case responseStarted = "ResponseStarted"
   case responseComplete = "ResponseComplete"
-  /// Policies may name it. A crash here ends the process.
+  /// Accepted in policies, but never recorded: a crash ends this server's process.
   case panic = "Panic"
 }
 
@@ -70,7 +70,7 @@ struct AuditPolicy: Sendable {
 
   private var rules: [Rule] = []
 
-  /// - Parameter user: the sender, whomever it impersonates; nil where it failed to authenticate.
+  /// - Parameter user: the authenticated user, not the impersonated one; nil if authentication failed.
   func decide(_ info: RequestInfo, by user: UserInfo?) -> Decision {
     rules.first { $0.matches(info, user) }?.decision ?? Decision()
   }

@@ -30,7 +30,7 @@ final class AuditWebhook: Sendable {
   private struct State {
     /// Nil: there is no webhook.
     var settings: Settings?
-    /// In JSON, with the batch under way. One task sends for as long as there are any.
+    /// The buffered events as JSON, including the batch in flight. One sender task runs while the buffer is not empty.
     var events: [String] = []
     var bytes: Int = 0
     var isStopping: Bool = false

@@ -8,9 +8,9 @@ import Synchronization
 ///             RequestReceived                                                      ResponseStarted, ResponseComplete
 final class RequestAudit: Sendable {
   enum Limits {
-    /// Of an `Audit-ID` that the client chose.
+    /// Maximum length of a client-supplied `Audit-ID`.
     static let identifierBytes = 128
-    /// Of all annotations of a request; webhooks choose some.
+    /// Maximum total size of a request's annotations. Webhooks supply some of them.
     static let annotationBytes = 32 << 10
   }
 
@@ -57,7 +57,8 @@ final class RequestAudit: Sendable {
     state.withLock { ($0.event.impersonated, $0.event.constraint) = (user, constraint) }
   }
 
-  /// The body counts only of a request that is allowed: nobody else can fill the log with megabytes.
+  /// The body is recorded only if the request is allowed, so that unauthorized clients can't fill the log with
+  /// megabytes.
   func noteAuthorization(of request: HTTPRequest, isAllowed: Bool, reason: String) {
     annotate("authorization.k8s.io/decision", isAllowed ? "allow" : "forbid")
     annotate("authorization.k8s.io/reason", reason)

@@ -5,10 +5,11 @@ import Primitives
 /// The store as the rest of the server sees it: values are encrypted on their way in, and decrypted on their way out.
 /// What kube-apiserver wrote comes out as this server would have written it (`ForeignRecord`).
 ///
-/// A value that can't be decrypted or read fails neither its page nor the watch, which other objects share. Its record comes
-/// with the reason in the place of the value (`StoreRecord.decryptionFailure`), and fails whoever asks for it.
+/// A value that can't be decrypted or parsed doesn't fail the page or the watch that it shares with other objects. Its
+/// record carries the reason in place of the value (`StoreRecord.decryptionFailure`), and only requests for that object
+/// fail.
 final class EncryptedStore: ObjectStore {
-  /// What the reason stands behind. No JSON begins so.
+  /// The prefix of a failure reason that stands in for a value. No JSON begins with these bytes.
   fileprivate static let failureMarker = Array("\0undecryptable:".utf8)
 
   private static let secretsPrefix: [UInt8] = Array("/registry/secrets/".utf8)
@@ -167,7 +168,7 @@ final class EncryptedStore: ObjectStore {
 }
 
 extension StoreRecord {
-  /// What is said of a record that `EncryptedStore` could not decrypt or read; nil for all others.
+  /// The error message for a record that `EncryptedStore` could not decrypt or parse; nil for any other record.
   var decryptionFailure: String? {
     guard value.first == 0, value.starts(with: EncryptedStore.failureMarker) else { return nil }
     let why = String(decoding: value.dropFirst(EncryptedStore.failureMarker.count), as: UTF8.self)

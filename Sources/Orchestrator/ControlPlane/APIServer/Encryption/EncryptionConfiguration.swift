@@ -15,7 +15,7 @@ struct EncryptionConfiguration: Sendable {
 
   /// By resource; `*` stands for every resource, and for every group.
   private var providers: [GroupResource: [EncryptionProvider]] = [:]
-  /// Of the file, `sha256:…`; empty where there is none.
+  /// The hash of the file, as `sha256:…`; empty if there is no file.
   private(set) var hash = ""
 
   private static let everything = GroupResource(group: "*", resource: "*")
@@ -38,7 +38,7 @@ struct EncryptionConfiguration: Sendable {
     return true
   }
 
-  /// Who writes what, for the log: `secrets=aescbc:key1`.
+  /// The provider that writes each resource, for the log: `secrets=aescbc:key1`.
   var summary: String {
     providers.map { "\(Self.text(of: $0.key))=\($0.value[0].name)" }.sorted().joined(separator: ",")
   }

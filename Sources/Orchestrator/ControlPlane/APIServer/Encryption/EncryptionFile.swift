@@ -3,14 +3,14 @@ import Logging
 import Primitives
 import TextFiles
 
-/// The file that the encryption configuration comes from: read at the start, and followed if that is asked for.
+/// The encryption configuration file. It is read at startup, and reloaded on change if reloading is enabled.
 struct EncryptionFile: Sendable {
   enum Limits {
     /// How often the file is read. A change counts when two readings agree: an editor may be halfway through.
     static let interval: Duration = .milliseconds(500)
   }
 
-  /// All that a reload depends on.
+  /// The inputs of a reload, as seen in one poll.
   private struct Sighting: Equatable {
     /// Nil where the file can't be read.
     var disk: KeyFolder.Reading?
@@ -49,7 +49,7 @@ struct EncryptionFile: Sendable {
     return EncryptionKeys(configuration, path: path, sharing: sharing, logger: logger)
   }
 
-  /// Takes up changes of the file and of the store's record until cancelled. A wrong file leaves the keys as they are.
+  /// Applies changes to the file and to the store's record until cancelled. An invalid file leaves the keys unchanged.
   func follow(for store: EncryptedStore, cache: WatchCache) async {
     guard isFollowed else { return }
     var previous: Sighting?

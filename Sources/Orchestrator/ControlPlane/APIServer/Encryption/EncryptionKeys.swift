@@ -85,7 +85,7 @@ final class EncryptionKeys: Sendable {
     return current
   }
 
-  /// Takes up the record as it was at a revision of the store. Without a readable one the configuration stays.
+  /// Applies the record as read at a store revision. If it is absent or unreadable, the configuration stays unchanged.
   func note(_ stored: StoreRecord?, at revision: Revision) {
     guard let record = sharing?.record else { return }
     let (before, after) = state.withLock { state -> (Current, Current) in
@@ -124,10 +124,12 @@ final class EncryptionKeys: Sendable {
 
   /// Publishes the file, or replaces it by the record.
   ///
-  /// - Parameter isStarting: an empty file is then taken for damage. Later it may be one that is being written.
+  /// - Parameter isStarting: at startup an empty file is treated as damaged. Later, an empty file may be in the middle
+  ///   of being written.
   func reconcile(isStarting: Bool) async throws {
     guard let sharing else { return }
-    // In this order: the record must be at least as new as the base that another server of this machine has written.
+    // Read the files before the record: the record must be at least as new as the base, which another server on this
+    // machine may have written.
     let disk = try sharing.folder.read()
     try await refresh()
     let (content, known) = state.withLock { ($0.content, $0.current) }

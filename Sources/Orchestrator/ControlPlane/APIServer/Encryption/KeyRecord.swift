@@ -8,7 +8,7 @@ import Foundation
 struct KeyRecord: ClusterSetting {
   /// One version of the configuration.
   struct Content: Sendable {
-    /// Grows with every change, so that a machine can tell a newer record from one out of a backup.
+    /// Increases with every change, so that a machine can distinguish a newer record from one restored from a backup.
     let generation: UInt64
     let file: [UInt8]
     let configuration: EncryptionConfiguration
@@ -20,7 +20,7 @@ struct KeyRecord: ClusterSetting {
 
   /// The key in the store. It depends on the CA: a server with another CA could not open the record.
   let key: String
-  /// The same, for the guard of each Secret's write.
+  /// `key` as bytes, for the condition in each write of a Secret.
   let keyBytes: [UInt8]
   private let seal: Seal
 

@@ -1,5 +1,5 @@
-/// What makes a machine's encryption configuration and the store's the same again: a three-way comparison of the file,
-/// the store's record, and the version at which the two last agreed.
+/// The action that brings a machine's encryption configuration and the store's back in sync. It is chosen by a
+/// three-way comparison of the file, the store's record, and the version at which the two last agreed.
 enum KeySync: Equatable {
   case nothing
   /// The two agree, and the base doesn't say so yet.

@@ -31,7 +31,7 @@ enum SecretBox {
   private static func keyStream(count: Int, nonce: [UInt8], key: [UInt8]) -> [UInt8] {
     precondition(key.count == keyBytes && nonce.count == nonceBytes)
     let nonceWords = words(nonce)
-    // HSalsa20 makes a key of the key and the nonce's first two thirds.
+    // HSalsa20 derives a subkey from the key and the first 16 bytes of the nonce.
     let mixed = rounds(state(key: words(key), input: Array(nonceWords[..<4])))
     let subkey: [UInt32] = [0, 5, 10, 15, 6, 7, 8, 9].map { mixed[$0] }
     var input = state(key: subkey, input: [nonceWords[4], nonceWords[5], 0, 0])

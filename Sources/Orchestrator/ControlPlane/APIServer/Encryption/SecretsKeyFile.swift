@@ -14,19 +14,19 @@ public struct SecretsKeyFile: Sendable {
   public static let sharingMetric: String = "martlet_encryption_config_shared"
 
   private let folder: KeyFolder
-  /// As this value has read or written it; nil where there is no file.
+  /// The file's content as last read or written by this value; nil if there is no file.
   private var bytes: [UInt8]?
   private var document: Value
   private var configuration = EncryptionConfiguration()
 
   public var path: String { folder.path }
-  /// As API servers tell it in their metrics; empty where there is no file.
+  /// The file's hash, as API servers report it in their metrics; empty if there is no file.
   public var hash: String { configuration.hash }
   public var encryptsSecrets: Bool { configuration.encryptsSecrets }
   /// The providers of Secrets, the one that writes first: `aescbc:key1`.
   public var providers: [String] { configuration.secretsProviders.map(\.name) }
   /// Whether this machine's API server has found the file equal to the store's copy. Only then is the next edit sure to
-  /// count as one.
+  /// be recognized as a local change.
   public var isPublished: Bool { bytes == nil || (try? folder.read())?.base?.hash == hash }
 
   public static func hash(of file: [UInt8]) -> String { EncryptionConfiguration.hash(of: file) }
@@ -49,7 +49,8 @@ public struct SecretsKeyFile: Sendable {
     if bytes != nil { try folder.setBase(KeyFolder.Version(generation: 0, hash: hash), after: folder.read()) }
   }
 
-  /// The entry whose first provider writes Secrets. Those that a wildcard would mask can't exist, so it is the first.
+  /// The index of the entry whose first provider writes Secrets. It is the first match, since a valid file has no
+  /// entries that a wildcard masks.
   private var rule: Int? {
     document["resources"].elements.firstIndex { entry in
       entry["resources"].strings.contains { ["secrets", "secrets.", "*.", "*.*"].contains($0) }

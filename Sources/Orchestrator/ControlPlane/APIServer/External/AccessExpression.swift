@@ -47,7 +47,7 @@ struct AccessExpression: Sendable {
     return result
   }
 
-  /// Null and empty strings stand for nothing.
+  /// Evaluates to a list of strings. A null result gives an empty list, and empty strings are dropped.
   func texts(of value: Value) throws(AccessFailure) -> [String] {
     let result = try evaluate(value)
     if case .null = result { return [] }

@@ -2,7 +2,8 @@ import Crypto
 import HostEnvironment
 import Synchronization
 
-/// Remembers answers for a while. Questions are kept as their SHA-256: they may hold tokens, and be of any size.
+/// A cache of responses that expire. It keeps only the SHA-256 of each request, since requests may contain tokens and
+/// be of any size.
 final class AnswerCache<Answer: Sendable>: Sendable {
   private static var capacity: Int { 8_192 }
 
@@ -18,7 +19,7 @@ final class AnswerCache<Answer: Sendable>: Sendable {
     let (key, now) = (SHA256.hash(data: question), MonotonicTime.now)
     entries.withLock { entries in
       if entries.count >= Self.capacity {
-        // At least half go, so that sweeps are rare.
+        // Evict at least half of the entries, so that sweeps are rare.
         let kept = entries.filter { now < $0.value.end }.prefix(Self.capacity / 2)
         entries = Dictionary(uniqueKeysWithValues: kept.map { ($0.key, $0.value) })
       }

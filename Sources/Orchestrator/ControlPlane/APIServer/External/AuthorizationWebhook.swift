@@ -93,7 +93,8 @@ struct AuthorizationWebhook: Sendable {
     }
   }
 
-  /// A review has no operator for comparisons. Leaving one out only widens the question.
+  /// A SubjectAccessReview has no `<` or `>` operator, so such requirements are dropped. That only broadens the access
+  /// that is asked about.
   private static func labelRequirements(_ text: String) -> [Value] {
     let names: [LabelSelector.Operator: Value] = [
       .equals: "In", .in: "In", .notEquals: "NotIn", .notIn: "NotIn", .exists: "Exists", .doesNotExist: "DoesNotExist",

@@ -133,7 +133,7 @@ struct ClaimRules: Sendable {
     case .expression(let expression): return try expression.texts(of: claims)
     case .claim(let name, let prefix):
       if claims[name].isNull {
-        // Without its groups, a user would pass rules and webhooks that refuse one of them.
+        // Reject the token: without its groups, the user would bypass rules and webhooks that deny one of those groups.
         if claims["_claim_names"].has(name) { throw AccessFailure("\(name) is a distributed claim: not supported") }
         return []
       }

@@ -6,7 +6,7 @@ import Synchronization
 /// Authenticates the bearer tokens that the cluster did not issue: by their OpenID provider, then by the webhook.
 final class ExternalAuthenticator: Sendable {
   enum Limits {
-    /// How long an ID token is not verified again.
+    /// How long the result of verifying an ID token is cached.
     static let cacheTime: Duration = .seconds(10)
     /// Anybody can send bad tokens, so their reasons are logged at this pace at most, and cut to this length.
     static let logPause: Duration = .seconds(1)

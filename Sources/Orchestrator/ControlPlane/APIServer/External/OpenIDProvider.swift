@@ -11,9 +11,9 @@ import Synchronization
 final class OpenIDProvider: Sendable {
   enum Limits {
     static let timeout: Duration = .seconds(10)
-    /// Between two fetches: anybody can cause one, by a token with an unknown key.
+    /// Minimum time between two fetches. Anybody can trigger a fetch by sending a token with an unknown key.
     static let pause: Duration = .seconds(1)
-    /// How long a key counts after the provider has withdrawn it.
+    /// How often the keys are fetched, and so how long a key stays accepted after the provider has withdrawn it.
     static let refresh: Duration = .seconds(300)
     static let retry: Duration = .seconds(10)
     static let keys: Int = 100
@@ -30,10 +30,10 @@ final class OpenIDProvider: Sendable {
   private struct State {
     var discovery: Value = .null
     var keys: [WebKey] = []
-    /// Of the last key set, and when a fetch last ended in `success` and in `failure`.
+    /// The hash of the last key set, and the times of the last fetch that ended in `success` and in `failure`.
     var hash: String?
     var times: [String: Timestamp] = [:]
-    /// Of the last fetch.
+    /// The error of the last fetch, if it failed.
     var failure: AccessFailure?
     /// When the fetch of `keys` began.
     var lastFetch: MonotonicTime = .now

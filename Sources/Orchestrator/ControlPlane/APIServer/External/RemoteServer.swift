@@ -15,7 +15,7 @@ struct AccessFailure: MessageError, CustomStringConvertible {
 
   init(_ description: String) { self.description = description }
 
-  /// Whether the server answered that it may do better later.
+  /// Whether the HTTP status says that a retry may succeed.
   var isTemporary: Bool { status.map { $0 == 429 || $0 >= 500 } ?? false }
 }
 

@@ -1,10 +1,10 @@
 import KubeAPI
 
-/// Asks a webhook whose a bearer token is. Source: Kubernetes, "Webhook Token Authentication".
+/// Asks a webhook which user a bearer token belongs to. Source: Kubernetes, "Webhook Token Authentication".
 struct TokenWebhook: Sendable {
   let endpoint: WebhookEndpoint
   let version: String
-  /// For refusals too. Failed calls are not remembered.
+  /// How long responses are cached, including rejections. Failed calls are not cached.
   let cacheTime: Duration
   private let statuses: AnswerCache<Value> = AnswerCache()
 

@@ -25,7 +25,7 @@ struct WebhookEndpoint: Sendable {
   /// - Parameter read: returns a file's text.
   init(kubeconfig path: String, read: (String) throws -> String, proxy: @escaping RemoteServer.ProxyChoice) throws {
     let root = try YAML.document(in: Array(try read(path).utf8), scalars: .text)
-    // Names that are all left out match each other.
+    // An omitted name matches an entry that has no name.
     func entry(_ kind: String, _ name: Value) throws -> ConfigurationField {
       let found = root[kind + "s"].elements.first { $0["name"].string ?? "" == name.string ?? "" }
       if found == nil, !name.isEmpty { throw ConfigurationError("there is no \(kind) named \(name)") }

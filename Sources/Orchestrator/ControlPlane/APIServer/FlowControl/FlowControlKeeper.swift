@@ -4,14 +4,15 @@ import KubeKinds
 import Logging
 import Primitives
 
-/// Tells the `FlowController` its objects when they change, and tells on every FlowSchema whether its level is there.
+/// Reconfigures the `FlowController` when FlowSchemas or priority levels change, and reports in each FlowSchema's
+/// `Dangling` condition whether its level exists.
 ///
-/// Every API server does it. Two that do the same at the same time do no harm.
+/// Every API server runs a keeper. Concurrent identical writes are harmless.
 struct FlowControlKeeper: Sendable {
   enum Limits {
-    /// How often seats are lent anew. Source: Kubernetes.
+    /// How often seat borrowing is recalculated. Source: Kubernetes.
     static let lendingInterval: Duration = .seconds(10)
-    /// How often the standard objects are put right.
+    /// How often the default FlowSchemas and priority levels are restored.
     static let repairInterval: Duration = .seconds(55)
   }
 
@@ -30,7 +31,7 @@ struct FlowControlKeeper: Sendable {
     let wakeUps = reader.cache.changes(
       of: [levels, schemas].map { ($0.storageKeyPrefix(), .everything) }, andEvery: Limits.lendingInterval)
     await withDiscardingTaskGroup { group in
-      // Apart from the writes, which may hang with the store or a webhook.
+      // Writes run in a separate task, because they may block on the store or a webhook.
       let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
       group.addTask { await write(levels, schemas, after: changes) }
       var lent = MonotonicTime.now
@@ -54,7 +55,7 @@ struct FlowControlKeeper: Sendable {
     reader.cache.list(prefix: resource.storageKeyPrefix(), namespace: nil).objects
   }
 
-  /// Keeps the conditions and the standard objects. What fails is tried again at the next wake-up.
+  /// Maintains the FlowSchemas' conditions and the default objects. Failed writes are retried at the next wake-up.
   private func write(_ levels: ResourceDefinition, _ schemas: ResourceDefinition, after wakeUps: AsyncStream<Void>)
     async
   {
@@ -82,7 +83,7 @@ struct FlowControlKeeper: Sendable {
         message: "This FlowSchema references the PriorityLevelConfiguration object named \(quoted(level)) "
           + (isThere ? "and it exists" : "but there is no such object"),
         now: now())
-      // Where somebody else was faster, that change brings the next look.
+      // If the update loses to another writer, that writer's change triggers the next pass.
       guard isNews else { continue }
       _ = try await pipeline.update(old, to: schema, of: schemas, subresource: "status", StandardFlowControl.options)
     }

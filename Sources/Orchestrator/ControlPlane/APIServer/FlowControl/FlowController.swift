@@ -7,7 +7,8 @@ import Synchronization
 ///
 ///     route ─▶ FlowRoute.enter ─▶ the request is served ─▶ FlowRoute.leave
 ///
-/// `FlowControlKeeper` tells it the objects. A level that is deleted takes no new requests, and serves those it has.
+/// `FlowControlKeeper` supplies the configuration objects. A deleted level takes no new requests, but still serves the
+/// ones it has accepted.
 final class FlowController: Sendable {
   static let metricPrefix = "apiserver_flowcontrol_"
 
@@ -16,12 +17,12 @@ final class FlowController: Sendable {
     let gate: LevelGate
     let isExempt: Bool
     let share: SeatShare
-    /// With what it lends or borrows now.
+    /// The current number of seats, after lending and borrowing.
     var seats: Int
   }
 
   private let limits: MaxInFlightLimiter.Limits
-  /// In the order in which they are asked; never empty.
+  /// The routes in matching order; never empty.
   private let routes = Mutex<[FlowRoute]>([])
   private let levels = Mutex<[Level]>([])
 
@@ -36,11 +37,11 @@ final class FlowController: Sendable {
   func route(_ info: RequestInfo, by user: UserInfo) -> FlowRoute {
     let routes = routes.withLock { $0 }
     if let route = routes.first(where: { $0.schema.matches(info, by: user) }) { return route }
-    // Who is in neither of the groups that it names.
+    // Fall back for a user in neither of the groups that `catch-all` matches.
     return routes.last { $0.schema.name == "catch-all" } ?? routes[0]
   }
 
-  /// Takes up the PriorityLevelConfigurations and FlowSchemas. The mandatory ones count though they are missing.
+  /// Applies the PriorityLevelConfigurations and FlowSchemas. The mandatory ones apply even if they are missing.
   ///
   /// Not to be called in parallel with itself or `lend`.
   func configure(levels givenLevels: [Value], schemas givenSchemas: [Value]) {
@@ -52,7 +53,7 @@ final class FlowController: Sendable {
     let total = min(limits.reads, Int(Int32.max) / 2) + min(limits.writes, Int(Int32.max) / 2)
     let shares = SeatShare.divide(total, among: objects)
     let old = levels.withLock { $0 }
-    // Loans stay while all shares do.
+    // Lent and borrowed seats carry over if no level's share has changed.
     let keepsLoans = old.map(\.name) == objects.map(name) && old.map(\.share) == shares
     var new: [Level] = []
     var byName: [String: (gate: LevelGate, uid: String)] = [:]
@@ -74,7 +75,7 @@ final class FlowController: Sendable {
     let made = complete(givenSchemas, FlowControl.schemas).map(FlowSchemaRules.init)
       .sorted { ($0.precedence, $0.name) < ($1.precedence, $1.name) }
       .compactMap { schema -> FlowRoute? in
-        // One that dangles takes no request.
+        // A FlowSchema whose priority level doesn't exist matches no requests.
         guard let level = byName[schema.level] else { return nil }
         let tally = known.first { $0.schema.name == schema.name && $0.schema.level == schema.level }?.tally
         return FlowRoute(schema, gate: level.gate, levelUID: level.uid, tally: tally ?? FlowRoute.Tally())

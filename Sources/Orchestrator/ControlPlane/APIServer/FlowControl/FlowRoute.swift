@@ -3,7 +3,7 @@ import HostEnvironment
 import Prometheus
 import Synchronization
 
-/// A FlowSchema with its priority level: the way in for the requests that it takes.
+/// A FlowSchema paired with its priority level. It admits the requests that match the schema.
 final class FlowRoute: Sendable {
   /// What a request holds from `enter` to `leave`.
   struct Seat {
@@ -12,7 +12,7 @@ final class FlowRoute: Sendable {
     fileprivate let since: MonotonicTime
   }
 
-  /// What became of a route's requests. It outlives changes of the objects.
+  /// Metrics of a route's requests. They survive updates to the FlowSchema and the priority level.
   final class Tally: Sendable {
     fileprivate struct Counts {
       var waiting = 0
@@ -78,9 +78,10 @@ final class FlowRoute: Sendable {
     }
   }
 
-  /// Tells the client how its request was classified: by UIDs, as it may have no right to read the names.
+  /// Adds headers that show how the request was classified. They carry UIDs, since the client may not be allowed to
+  /// read the names.
   func marking(_ response: consuming HTTPResponse) -> HTTPResponse {
-    // An object that isn't stored yet has none.
+    // An object that isn't stored yet has no UID.
     if schema.uid.isEmpty || levelUID.isEmpty { return response }
     response.fields.append("X-Kubernetes-PF-FlowSchema-UID", schema.uid)
     response.fields.append("X-Kubernetes-PF-PriorityLevel-UID", levelUID)

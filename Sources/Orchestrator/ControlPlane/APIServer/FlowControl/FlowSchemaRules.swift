@@ -1,16 +1,16 @@
 import KubeAPI
 
-/// A FlowSchema, read once: which requests it takes, and how it tells their flows apart.
+/// A parsed FlowSchema: which requests it matches, and how it divides them into flows.
 struct FlowSchemaRules: Sendable {
   private enum Subject {
     case anybody
     case user(String)
     case group(String)
-    /// The accounts of a namespace, by how their names begin.
+    /// All service accounts of a namespace, matched by their user name prefix.
     case accounts(prefix: String)
   }
 
-  /// Names of which one must fit; nil for `*`.
+  /// A list of names to match against; `names` is nil for `*`.
   private struct Names {
     private let names: [String]?
 
@@ -53,7 +53,7 @@ struct FlowSchemaRules: Sendable {
   let uid: String
   /// The name of its priority level.
   let level: String
-  /// The lowest is asked first.
+  /// The schema with the lowest value is matched first.
   let precedence: Int
   /// `ByUser`, `ByNamespace`, or empty for one flow.
   private let distinguisher: String

@@ -3,10 +3,10 @@ import HostEnvironment
 import NIOCore
 import Synchronization
 
-/// Lets the lease renewals of a large cluster wait for each other, and go on together.
+/// Batches the node lease renewals of a large cluster.
 ///
-/// A renewal that is handled alone wakes half a dozen threads, finds the processor's caches cold, and has the store sync
-/// for it. Together they share all that, and a node doesn't care: its lease lasts 40 s.
+/// A renewal that is handled alone wakes half a dozen threads, finds the processor's caches cold, and costs the store a
+/// disk sync. A batch shares these costs, and the delay doesn't matter to a node: its lease lasts 40 s.
 final class HeartbeatBatcher: Sendable {
   private struct State {
     var window = HeartbeatWindow()
@@ -17,7 +17,8 @@ final class HeartbeatBatcher: Sendable {
   private let executor: EventLoopExecutor
   private let state = Mutex(State())
 
-  /// - Parameter storeLoop: that of the connection to the store. A batch runs there, and leaves in one write.
+  /// - Parameter storeLoop: the event loop of the connection to the store. A batch runs on it, and is sent in one
+  ///   write.
   init(storeLoop: any EventLoop) {
     loop = storeLoop
     executor = EventLoopExecutor(storeLoop)
@@ -60,14 +61,14 @@ final class HeartbeatBatcher: Sendable {
 /// Decides which renewals wait.
 ///
 /// Waiting pays only where many nodes renew independently. A program that renews for many nodes with a few workers, as
-/// kwok does, sends no more until it has its answers. It shows by a window in whose second half nothing arrives. After
-/// such a window nobody waits for a while.
+/// kwok does, sends no more until it has its responses. Such a client is detected when nothing arrives in the second
+/// half of a window. Batching then pauses for a while.
 struct HeartbeatWindow {
   enum Limits {
     static let length = Duration.milliseconds(50)
-    /// A window opens where two renewals are this close: from some thousand nodes on, most are.
+    /// A window opens when two renewals arrive this close together, as most do from a few thousand nodes on.
     static let gap = Duration.milliseconds(10)
-    /// Clients that wait for their answers lose one window in this time.
+    /// How long batching pauses. Clients that wait for their responses are delayed by only one window in this period.
     static let pause = Duration.seconds(2)
   }
 

@@ -1,7 +1,7 @@
 import HostEnvironment
 import Synchronization
 
-/// Has tasks wait for the seats of a `PriorityLevel`.
+/// Suspends tasks until they get a seat of a `PriorityLevel`.
 final class LevelGate: Sendable {
   /// The queue in which a request waited, or why it got no seat.
   typealias Outcome = Result<Int?, PriorityLevel.Refusal>
@@ -39,7 +39,7 @@ final class LevelGate: Sendable {
         let outcome = state.withLock { state -> Outcome? in
           // A seat may have come free since it was asked for.
           if state.level.takeSeat() { return .success(nil) }
-          // The handler or the timer may have been here already, and don't come again.
+          // The cancellation handler or the timer may have fired already, and neither fires twice.
           if Task.isCancelled { return .failure(.cancelled) }
           if MonotonicTime.now >= end { return .failure(.timeOut) }
           do throws(PriorityLevel.Refusal) {
@@ -66,7 +66,7 @@ final class LevelGate: Sendable {
     waiter?.continuation.resume(returning: .failure(reason))
   }
 
-  /// Changes the level, and wakes those who get a seat by that.
+  /// Mutates the level, and resumes the waiters that get a seat as a result.
   func change(_ change: (inout PriorityLevel) -> Void) {
     let woken = state.withLock { state in
       change(&state.level)

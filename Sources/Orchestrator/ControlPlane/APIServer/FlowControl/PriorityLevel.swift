@@ -1,7 +1,7 @@
 import KubeAPI
 import Primitives
 
-/// The seats and queues of one priority level. Pure: the caller keeps the time and wakes who waits.
+/// The seats and queues of one priority level. Pure: the caller keeps the time and wakes the waiters.
 ///
 /// # The problem
 /// A client that floods the server must not keep the others of its level waiting.
@@ -13,7 +13,7 @@ import Primitives
 /// fills its own hand. Another flow is hit only if its whole hand lies within that one.
 ///
 /// *Fair queuing.* Each queue counts the seconds for which its requests had seats. A free seat goes to the queue with
-/// the lowest count. A queue that was idle begins at the level's clock, so it saves nothing up.
+/// the lowest count. A queue that was idle begins at the level's clock, so it builds up no credit.
 ///
 /// # Worked example
 /// There is one seat. Flow A has 100 requests waiting in its 6 queues, flow B brings one. B's is the first of a seventh
@@ -25,7 +25,7 @@ import Primitives
 /// Source: Kubernetes, "API Priority and Fairness".
 struct PriorityLevel: Sendable {
   enum Limits {
-    /// Requests that wait at a level, whatever its queues allow. The defaults allow 6,400.
+    /// Maximum waiting requests per level, even if its queues allow more. The defaults allow 6,400.
     static let waiting = 10_000
     /// Queues in a hand; dealing is quadratic.
     static let handSize = 64
@@ -56,13 +56,13 @@ struct PriorityLevel: Sendable {
   /// What a request is taken to cost until it has ended, in seconds.
   private static let estimate = 0.003
 
-  /// Nil for any number. Where it shrinks, those who run go on. After a change, call `dispatch`.
+  /// Nil means unlimited. Lowering the number doesn't affect running requests. After a change, call `dispatch`.
   var seats: Int?
-  /// Nil where requests are refused instead. After a change, those who wait stay where they are.
+  /// Nil if requests are refused instead of queued. After a change, waiting requests stay in their queues.
   var queuing: Queuing?
   private(set) var executing = 0
   private(set) var waiting = 0
-  /// Only those with requests that wait or run.
+  /// Only the queues that have waiting or running requests.
   private var queues: [Int: Queue] = [:]
   /// The service that a queue would have had with a fair share.
   private var clock = 0.0
@@ -80,9 +80,9 @@ struct PriorityLevel: Sendable {
     return true
   }
 
-  /// Has a request wait until `dispatch` names it.
+  /// Queues a request until `dispatch` returns it.
   ///
-  /// - Parameter request: greater than those before.
+  /// - Parameter request: an ID greater than all earlier ones.
   /// - Returns: its queue.
   mutating func enqueue(_ request: UInt64, flow: UInt64) throws(Refusal) -> Int {
     guard let queuing else { throw .concurrencyLimit }
@@ -153,7 +153,7 @@ struct PriorityLevel: Sendable {
     var random = RandomSource(seed: flow)
     var hand: [Int] = []
     for dealt in 0..<max(0, min(queuing.handSize, queuing.queues, Limits.handSize)) {
-      // A place among the queues that are left.
+      // Draw an index among the queues not yet dealt.
       var card = Int(random.below(UInt64(queuing.queues - dealt)))
       for taken in hand.sorted() where taken <= card { card += 1 }
       hand.append(card)

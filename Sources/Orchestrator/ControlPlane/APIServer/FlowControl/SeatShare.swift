@@ -4,11 +4,11 @@ import KubeAPI
 ///
 /// Source: Kubernetes, "API Priority and Fairness"; PriorityLevelConfiguration's reference.
 struct SeatShare: Sendable, Equatable {
-  /// What it has while nobody borrows.
+  /// The level's seats when none are lent or borrowed.
   var nominal: Int
-  /// What it never lends.
+  /// The seats that the level never lends.
   var lower: Int
-  /// What it has at most, with all that it may borrow.
+  /// The level's maximum seats, including all that it may borrow.
   var upper: Int
 
   /// Divides seats among PriorityLevelConfigurations by their shares, rounding up.
@@ -29,16 +29,17 @@ struct SeatShare: Sendable, Equatable {
 
   /// The seats of each level for the next period. Their sum is that of the nominal ones.
   ///
-  /// A level lends only what it didn't need, and only what another one wants.
+  /// A level lends only the seats that it didn't need, and only as many as other levels want.
   ///
   /// - Parameter demands: the most requests that wanted a seat of each level at one time, in the last period.
   static func lend(_ shares: [SeatShare], demands: [Int]) -> [Int] {
     var seats = shares.map(\.nominal)
     var offers = zip(shares, demands).map { $0.nominal - max($0.lower, min($0.nominal, $1)) }
-    // Twice the demand: what a level refuses at once doesn't pile up, so the demand shows only in part.
+    // Ask for twice the demand: requests that a level refuses immediately don't pile up, so the measured demand is too
+    // low.
     var wants = zip(shares, demands).map { $1 > $0.nominal ? min($0.upper, 2 * $1) - $0.nominal : 0 }
     let lent = min(offers.reduce(0, +), wants.reduce(0, +))
-    /// Takes `lent` from some amounts in proportion, without a rest.
+    /// Replaces the amounts with proportional parts of `lent` that add up to it exactly.
     func spread(_ amounts: inout [Int]) {
       var (rest, sum) = (lent, amounts.reduce(0, +))
       for index in amounts.indices where amounts[index] > 0 {

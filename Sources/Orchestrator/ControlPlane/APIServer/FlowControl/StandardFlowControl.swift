@@ -4,7 +4,7 @@ import Primitives
 
 /// The priority levels and FlowSchemas that every cluster starts with: the mandatory ones, and the suggested ones here.
 ///
-/// One that is deleted comes back. A suggested one that is changed is set back, unless its annotation
+/// A deleted object is recreated. A modified suggested object is reset, unless its annotation
 /// `apf.kubernetes.io/autoupdate-spec` is `false`.
 /// Source: Kubernetes, "API Priority and Fairness", "Defaults"; the values are kube-apiserver 1.34's.
 enum StandardFlowControl {
@@ -23,7 +23,7 @@ enum StandardFlowControl {
     Scheme.builtIn.resource(GroupResource(group: FlowControl.group, resource: plural))
   }
 
-  /// Makes what is missing, and sets back what is to be.
+  /// Creates the missing objects, and resets modified suggested objects that have auto-update on.
   static func keep(reader: ObjectReader, pipeline: WritePipeline) async throws(StatusError) {
     guard let levelResource, let schemaResource else { return }
     try await reader.waitForCache(.zero)

@@ -68,7 +68,7 @@ struct Answers: Sendable {
   /// Something that has one form only: Scale, Status.
   func plain(_ value: Value, status: Int = 200) -> HTTPResponse { encode(value, status: status) }
 
-  /// What was asked for by creating something that isn't stored, a binding or an eviction, is done.
+  /// The 201 Status for creating something that isn't stored, such as a binding or an eviction.
   func created() -> HTTPResponse {
     var status = Value.successStatus(name: "", group: "", kind: "", uid: "")
     status["details"] = .null
@@ -101,7 +101,7 @@ struct Answers: Sendable {
     return list(items: values.map { item($0, of: resource) }, of: resource, metadata: metadata)
   }
 
-  /// A list of what `item` has made.
+  /// A list response from values that `item` has returned.
   func list(items: [Value], of resource: ResourceDefinition, metadata: Value) -> HTTPResponse {
     encode(listValue(items, of: resource, metadata: metadata), status: 200)
   }
@@ -120,7 +120,7 @@ struct Answers: Sendable {
     switch format.form {
     case .object:
       var metadata = metadata
-      // Untyped clients read the key without looking whether it is there.
+      // Untyped clients read `continue` without checking that it exists.
       if resource.structure != nil { metadata.setDefault("continue", to: "") }
       return [
         "kind": Value(resource.listKind), "apiVersion": Value(resource.apiVersion),
@@ -241,7 +241,7 @@ extension HTTPResponse {
     return response
   }
 
-  /// JSON for a kind without a protobuf form: clients read an answer by its type.
+  /// Falls back to JSON for a kind without a protobuf form: clients decode a response by its Content-Type.
   fileprivate static func protobuf(_ value: Value, status: Int) -> HTTPResponse {
     guard let form = ProtobufForm(of: value) else { return .json(value, status: status) }
     return HTTPResponse(

@@ -17,7 +17,7 @@ struct BindingHandler: Sendable {
 
   private static let resource = GroupResource(group: "", resource: "pods/binding")
 
-  /// Assigns a pod to a node, once: what a scheduler decides.
+  /// Records a scheduler's decision by assigning a pod to a node. A pod can be bound only once.
   func bind(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try WriteOptions(call.request, kind: "CreateOptions")
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)

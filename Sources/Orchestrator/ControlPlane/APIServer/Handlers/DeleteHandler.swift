@@ -20,7 +20,8 @@ struct DeleteHandler: Sendable {
     else { throw call.notFound }
     switch written {
     case .stored(let object), .unchanged(let object):
-      // Others are told 200, as they were before there was a choice. Source: Kubernetes' DELETE handler.
+      // Only `orphanDependents=false` gets 202. Other clients get 200, for backward compatibility. Source: Kubernetes'
+      // DELETE handler.
       return try await answers.object(
         object, of: call.resource, convertedBy: reader.converter, status: deletion.expectsToWait ? 202 : 200)
     case .deleted(let object):

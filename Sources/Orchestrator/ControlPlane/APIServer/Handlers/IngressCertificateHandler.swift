@@ -8,9 +8,10 @@ import Primitives
 /// Lists and watches the Secrets that Ingresses of our classes name, for the label selector `TLSSecret.selector`. It
 /// gives a node in one request what `NodeAuthorizer` lets it read by name, and the password hashes of auth Secrets.
 ///
-/// A named Secret without a key pair comes as its name alone. A watch judges each event when it sends it; it has no
-/// event for a Secret that becomes named or unnamed. Lists come whole: a continue token would reveal another's name.
-/// Secrets that can't be decrypted are left out, so that they don't stop the renewal of certificates.
+/// A referenced Secret without a key pair is sent with only its name. A watch filters each event when it sends it; no
+/// event is sent when an Ingress starts or stops referring to a Secret. Lists are not paginated: a continue token would
+/// reveal the name of another Secret. Secrets that can't be decrypted are left out, so that they don't stop the renewal
+/// of certificates.
 struct IngressCertificateHandler: Sendable {
   let reader: ObjectReader
   let certificates: IngressCertificates

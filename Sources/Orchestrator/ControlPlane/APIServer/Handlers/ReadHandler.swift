@@ -41,7 +41,8 @@ struct ReadHandler: Sendable {
 
   func list(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     var options = try ListOptions(call.request.target, resource: call.resource, isWatch: false)
-    // Informers start so, and get the cache whole: further pages would come from the store.
+    // Informers start with a list at revision 0. Serve it from the cache in one page, since further pages would come
+    // from the store.
     if options.revision == .zero, options.continuation == nil { options.limit = nil }
     let filter: NodeReadFilter? = NodeReadFilter(call)
     // A continue token would name an object that the filter leaves out.
@@ -52,7 +53,7 @@ struct ReadHandler: Sendable {
       page = try await lister.page(call.resource, namespace: call.namespace, options)
     } catch {
       guard error.reason == .expired, var token = options.continuation else { throw error }
-      // The token that the message speaks of: from the same place on, at the newest revision.
+      // The error message promises a new token. It continues from the same position, at the newest revision.
       token.revision = nil
       var status = error.value
       status["metadata"]["continue"] = Value(token.token)

@@ -99,11 +99,11 @@ struct WatchEvents: Sendable {
     ) { client in
       await withTaskGroup(of: Void.self) { group in
         group.addTask { try? await produce(ResponseWriter { try await client.write($0) }) }
-        // Clients have nothing to say, but that they go.
+        // Clients send no data, so read only to notice when they disconnect.
         group.addTask { while (try? await client.read()) != nil {} }
         group.addTask { try? await Task.pause(for: duration + Limits.socketGrace) }
         await group.next()
-        // The cancelled read closes the connection, and that ends a write which waits.
+        // Cancelling the read closes the connection, which ends a blocked write.
         group.cancelAll()
       }
     }

@@ -17,8 +17,8 @@ struct WatchHandler: Sendable {
 
   /// Streams the changes of a resource, in the form that `WatchEvents` gives them.
   ///
-  /// Where it begins is decided as for lists. Without a revision, and for revision 0, what there is
-  /// comes first as ADDED events (kubectl relies on that for `get pod NAME -w`).
+  /// The starting revision is chosen as for lists. Without a revision, and for revision 0, the existing objects are
+  /// sent first as ADDED events (kubectl relies on that for `get pod NAME -w`).
   func watch(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try ListOptions(call.request.target, resource: call.resource, isWatch: true)
     let events = try WatchEvents(call, now: environment.now)
@@ -30,12 +30,13 @@ struct WatchHandler: Sendable {
     switch (options.revision, options.sendsInitialEvents) {
     case (nil, let sendsInitial):
       let revision = try await storing { () throws(StoreError) in try await reader.revisions.read() }
-      // Foreign keys may have raised the revision; then the cache is as new as it can be.
+      // Writes to keys that the cache doesn't watch may have raised the revision. The wait then times out, but the
+      // cache is up to date.
       _ = await reader.cache.wait(for: revision, atMost: WatchCache.Limits.consistencyWait)
       if !reader.cache.isReady { try await reader.waitForCache(.zero) }
       start = sendsInitial == false ? .after(reader.cache.revision) : .now
     case (let revision?, let sendsInitial):
-      // Only who wants the objects at a revision needs it now. Others wait for it in their stream.
+      // Only a client that wants initial events needs the revision now. Other watches wait for it in their stream.
       try await reader.waitForCache(sendsInitial == true ? revision : .zero)
       switch sendsInitial {
       case true?: start = .now
@@ -56,7 +57,7 @@ struct WatchHandler: Sendable {
         && filter?.includes(object) != false
     }
     guard let watcher else {
-      // As an event on an open stream: some clients look only there.
+      // Send the error as an event on an open stream: some clients look for it only there.
       return events.response(lasting: .zero) { writer in
         let error = StatusError.expired(
           "too old resource version: \(options.revision?.rawValue ?? 0) (\(reader.cache.revision))")
@@ -65,7 +66,7 @@ struct WatchHandler: Sendable {
     }
     let duration = options.timeout ?? Self.defaultDuration()
     let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration)
-    // Once the watcher is there: an object that becomes undecryptable later ends it.
+    // Check after the watcher is registered: an object that becomes undecryptable later then ends the watch.
     try reader.cache.checkDecrypted(
       prefix: prefix, namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))
     return events.response(lasting: duration) { writer in
@@ -75,7 +76,7 @@ struct WatchHandler: Sendable {
   }
 
   private static func defaultDuration() -> Duration {
-    // Spread out, so that the watches of one moment don't all come back at another one.
+    // Add jitter, so that watches that start together don't all reconnect together.
     .seconds(Limits.watchSeconds + Int64.random(in: 0...Limits.watchSeconds, using: &HostRandom.source))
   }
 }

@@ -17,8 +17,9 @@ final class WatchStream: Sendable {
     static let bookmarkInterval: Duration = .seconds(60)
     /// The last bookmark comes this long before the end, so that the next watch begins there.
     static let lastBookmark: Duration = .seconds(2)
-    /// How long a watch waits for the revision that it begins behind. Then its client is told to list again: the
-    /// store may have been replaced by an older copy, and the client would miss all up to that revision.
+    /// How long a watch waits for the cache to reach its start revision. After that the client gets an error that makes
+    /// it list again: the store may have been replaced by an older copy, and the client would miss every change up to
+    /// that revision.
     static let futureWait: Duration = .seconds(15)
   }
 
@@ -46,7 +47,8 @@ final class WatchStream: Sendable {
   /// `run` is never called where the client has left before the response began.
   deinit { cache.stop(watcher, prefix: prefix) }
 
-  /// - Parameter filter: what the client gets of each notice. Unlike the watcher's selectors, it may read the cache.
+  /// - Parameter filter: transforms or drops each notice before it is sent. Unlike the watcher's selectors, it may read
+  ///   the cache.
   func run(_ writer: ResponseWriter, filter: ((Watcher.Notice) -> Watcher.Notice?)? = nil) async throws {
     let loop = MultiThreadedEventLoopGroup.singleton.any()
     keepTime(until: .now + duration, on: loop, sendsBookmark: duration <= Limits.lastBookmark)
@@ -64,7 +66,7 @@ final class WatchStream: Sendable {
         if notices.isEmpty { continue }
       }
       do throws(StatusError) { notices = try await served(notices) } catch {
-        // The client watches again, and is told so again until there is an answer.
+        // The client watches again, and gets this error each time until the conversion succeeds.
         return try await writer.write(events.failure(error))
       }
       var bytes: [UInt8] = []
@@ -85,10 +87,10 @@ final class WatchStream: Sendable {
       if isBusy { await loop.pause(for: gathering) }
       gathering =
         isBusy && count > 1 ? min(gathering * 2, Limits.gathering.upperBound) : Limits.gathering.lowerBound
-      // Counted from the end of the pause: what has come in it doesn't follow a quiet time.
+      // Measure from the end of the pause, so that events that arrived during it still count as a busy watch.
       written = .now
     }
-    // The end of a watch is the end of its stream, without a word: the client watches again.
+    // A watch normally ends by closing its stream, without a final event. The client then watches again.
     patience?.cancel()
     guard await patience?.value == true else { return }
     try await writer.write(
@@ -107,7 +109,7 @@ final class WatchStream: Sendable {
     return true
   }
 
-  /// The same with objects in the version that is watched, as far as the selectors match them there.
+  /// Converts the notices' objects to the watched API version, and applies the selectors to the converted objects.
   private func served(_ notices: [Watcher.Notice]) async throws(StatusError) -> [Watcher.Notice] {
     if events.resource.storage.webhook == nil { return notices }
     var served = try await converter.served(notices.flatMap(\.objects), as: events.resource)[...]
@@ -162,7 +164,7 @@ extension Watcher.Notice {
     }
   }
 
-  /// About how long its line is.
+  /// The approximate size of the encoded event.
   fileprivate var estimatedBytes: Int {
     if case .object(_, let object) = self { object.packed.count + 32 } else { 128 }
   }

@@ -4,7 +4,7 @@ import KubeKinds
 import Primitives
 
 extension WriteHandler {
-  /// Server-side apply: merges a configuration into an object, or makes the object of it.
+  /// Server-side apply: merges a configuration into an object, or creates the object from it.
   func apply(
     _ patch: Patch, _ call: ResourceCall, _ options: WriteOptions, _ answers: Answers
   ) async throws(StatusError) -> HTTPResponse {
@@ -46,7 +46,7 @@ extension WriteHandler {
         return try await answers.object(object, of: resource, convertedBy: reader.converter, status: 201)
           .warning(configuration.warnings)
       } catch  where error.reason == .alreadyExists {
-        // Somebody else has made it meanwhile: theirs and this are merged.
+        // Another client has created the object in the meantime, so merge the configuration into that object.
         return try await change()
       }
     }

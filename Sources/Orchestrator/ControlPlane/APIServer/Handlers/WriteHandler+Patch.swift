@@ -13,7 +13,7 @@ extension WriteHandler {
     if patch.kind == .apply { return try await apply(patch, call, options, answers) }
     try options.forbidForce()
     if patch.kind == .strategic, call.resource.structure != nil {
-      // It goes by the merge keys of built-in kinds.
+      // Strategic merge patch needs merge keys, which only built-in kinds have.
       throw .unsupportedMediaType(Patch.kinds.filter { $0 != .strategic }.map(\.rawValue))
     }
     var warnings: [String] = []

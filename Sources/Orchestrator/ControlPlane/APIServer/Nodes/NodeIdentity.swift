@@ -3,16 +3,16 @@ import NIOCore
 import NIOSSL
 import PKI
 
-/// What the certificate of a node's port must say.
+/// The identity that a node's serving certificate must prove.
 ///
 /// | node | by default | with `--kubelet-certificate-authority` |
 /// |---|---|---|
-/// | Martlet's | `subject`, signed by the cluster's authority | `subject`, signed by either authority |
-/// | Martlet's, where nobody signed for it | `key`, as its Node names it | the same as above |
-/// | a kubelet | nothing, as for kube-apiserver | `host`, signed by that authority |
+/// | Martlet's | `subject`, signed by the cluster's CA | `subject`, signed by either CA |
+/// | Martlet's, without a CA-signed certificate | `key`, as its Node names it | the same as above |
+/// | a kubelet | nothing, as for kube-apiserver | `host`, signed by that CA |
 ///
-/// The Node object says which it is. Only the node itself and administrators write that, so whoever takes a node's
-/// address can't choose the rule.
+/// The Node object determines which row applies. Only the node itself and administrators can write that object, so an
+/// attacker who takes over a node's address can't choose the rule.
 enum NodeIdentity: Sendable {
   /// The common name `system:node:NAME`: a node can't be mistaken for another one, whatever its address is.
   case subject(node: String)

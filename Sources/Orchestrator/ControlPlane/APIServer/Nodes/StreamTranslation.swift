@@ -9,7 +9,7 @@ struct StreamTranslation: Sendable {
   private static let tunnel = "SPDY/3.1+portforward.k8s.io"
   /// A stream's type, by the number of its channel in a WebSocket.
   private static let streamTypes = ["stdin", "stdout", "stderr", "error", "resize"]
-  /// The channel on which a client says which other one it has closed.
+  /// The channel on which a client signals that it has closed another channel.
   private static let closing: UInt8 = 255
 
   private let handshake: WebSocketHandshake
@@ -31,12 +31,12 @@ struct StreamTranslation: Sendable {
     channels = isTunnel ? [] : isWanted.indices.filter { isWanted[$0] }.map { UInt8($0) }
   }
 
-  /// What the kubelet is asked for.
+  /// The headers of the upgrade request to the kubelet.
   var fields: HTTPFields {
     ["Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": channels.isEmpty ? "portforward.k8s.io" : "v4.channel.k8s.io"]
   }
 
-  /// The answer for the client, once the kubelet has left HTTP.
+  /// The response to the client, once the kubelet has accepted the upgrade.
   func response(from node: ByteStream) -> HTTPResponse {
     handshake.response(protocolName: channels.isEmpty ? Self.tunnel : Self.command) { client in
       // In a tunnel the messages carry SPDY's own bytes.
@@ -62,7 +62,7 @@ struct StreamTranslation: Sendable {
         try await passInput(from: client, to: node)
       }
       group.addTask {
-        // An empty message on the first channel that the client reads tells it that the streams are there.
+        // An empty message on the first channel that the client reads signals that the streams are ready.
         try await client.write([channels.first { $0 > 0 } ?? 3])
         var unaccepted = Set(channels.map(Self.stream))
         while let event = try await node.next(), event != .goAway {
@@ -79,7 +79,8 @@ struct StreamTranslation: Sendable {
     }
   }
 
-  /// Returns when the client has gone. A node that reads no more is no end: its output still counts.
+  /// Returns when the client disconnects. A failed write to the node is ignored, because the node's output must still
+  /// be delivered.
   private func passInput(from client: ByteStream, to node: SPDYConnection) async throws {
     while let message = try await client.read() {
       guard message.count > 1 else { continue }

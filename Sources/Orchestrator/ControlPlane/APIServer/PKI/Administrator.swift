@@ -2,9 +2,10 @@ import HostEnvironment
 
 /// The user of the data directory's kubeconfig and of `admin.token`.
 ///
-/// X.509 certificates can't be taken back, so each replacement of the administrator's credentials starts a generation,
-/// which the new ones carry as a group. Groups also reach access reviews and web sessions, so kubelets and the web UI
-/// refuse an earlier generation, too. No signing request can get one: the signer refuses `system:masters`.
+/// X.509 certificates can't be revoked, so each replacement of the administrator's credentials starts a new generation,
+/// which the new credentials carry as a group. Groups also reach access reviews and web sessions, so kubelets and the
+/// web UI refuse an earlier generation, too. No certificate signing request can obtain these credentials: the signer
+/// refuses `system:masters`.
 public enum Administrator {
   /// In `pki`: the generation, as a decimal number. Absent before the first replacement, which is generation zero.
   public static let generationFile: String = "admin.generation"

@@ -7,21 +7,21 @@ import TextFiles
 /// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of
 /// its data directory.
 ///
-/// A server without a data directory has the named files alone, as kube-apiserver: no authority of its own whose
-/// certificates would count, and no administrator's token.
+/// A server without a data directory uses only the named files, like kube-apiserver: it has no CA of its own to trust,
+/// and no administrator's token.
 struct ServerCredentials: Sendable {
-  /// The data directory's; nil without one.
+  /// The data directory's PKI; nil without a data directory.
   let pki: ClusterPKI?
-  /// The cluster's authority, in PEM.
+  /// The cluster's CA certificate, in PEM.
   let authorityPEM: String
-  /// What the port is encrypted by.
+  /// The TLS settings of the serving port.
   let tls: TLSSettings
-  /// What the server shows to kubelets.
+  /// The client certificate for connections to kubelets.
   let nodeClient: ClusterPKI.Credential
-  /// What it shows to servers of other groups; nil for nothing.
+  /// The client certificate for connections to aggregated API servers; nil if there is none.
   let frontProxyClient: ClusterPKI.Credential?
-  /// How these know that a request comes from here, and whose it is: the data of the ConfigMap
-  /// `extension-apiserver-authentication`. Source: Kubernetes, "Configure the Aggregation Layer".
+  /// The settings by which aggregated API servers verify that a request comes from this server, and find its user: the
+  /// data of the ConfigMap `extension-apiserver-authentication`. Source: Kubernetes, "Configure the Aggregation Layer".
   let extensionAuthentication: Value
 
   /// Reads the files, and makes or renews those of the data directory.
@@ -96,13 +96,15 @@ struct ServerCredentials: Sendable {
   }
 }
 
-/// How servers of other groups know the API server, by kube-apiserver's `--proxy-client-*` and `--requestheader-*`.
+/// How aggregated API servers authenticate this server: kube-apiserver's `--proxy-client-*` and `--requestheader-*`
+/// flags.
 public struct FrontProxyOptions: Sendable {
-  /// Files in PEM: what the server shows to them. Nil: it makes a certificate and an authority for it.
+  /// The PEM files of the client certificate for aggregated API servers. If nil, the server generates a certificate and
+  /// a CA for it.
   public var clientFiles: (certificate: String, key: String)?
-  /// A file in PEM of that certificate's authority.
+  /// The PEM file of the CA that signed the client certificate.
   public var authorityFile: String?
-  /// The common names that they are to accept; empty for any.
+  /// The common names that aggregated API servers should accept; empty for any.
   public var allowedNames: [String] = []
   public var userHeaders = ["X-Remote-User"]
   public var groupHeaders = ["X-Remote-Group"]

@@ -10,14 +10,14 @@ struct PolicyContext: Sendable {
   let find: Admission.Find
   /// For expressions that ask what a user may do.
   let authorizer: any Authorizer
-  /// For policies that name another version of a custom kind than the request.
+  /// For policies that match a different version of a custom resource than the request uses.
   let converter: ObjectConverter
   let logger: Logger
 
   var parameters: PolicyParameters { PolicyParameters(cache: cache, scheme: scheme, find: find, converter: converter) }
 }
 
-/// A compiled policy with the places where it applies.
+/// A compiled policy with its bindings.
 struct BoundPolicy<Policy: Sendable>: Sendable {
   let policy: Policy
   let filter: RequestFilter
@@ -35,12 +35,12 @@ struct BoundPolicy<Policy: Sendable>: Sendable {
   }
 }
 
-/// Where a policy applies, and what happens where a validating one isn't kept.
+/// A policy's binding: the requests that it applies to and, for a validating policy, the actions on a violation.
 struct PolicyBinding: Sendable {
   let name: String
   let policy: String
   let filter: RequestFilter
-  /// Which objects the policy is configured by; null for none.
+  /// The binding's `paramRef`, which selects the policy's parameter objects; null if there is none.
   let parameters: Value
   let actions: [String]
   let denies: Bool

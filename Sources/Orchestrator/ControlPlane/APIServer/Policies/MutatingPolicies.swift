@@ -2,8 +2,8 @@ import KubeAPI
 import KubeKinds
 import Logging
 
-/// Changes what clients want to write by the cluster's MutatingAdmissionPolicies: what a mutating webhook does, without
-/// a program that must run.
+/// Applies the cluster's MutatingAdmissionPolicies to incoming writes. They do the job of a mutating webhook without a
+/// separate server.
 ///
 /// ```
 /// what the server adds ─▶ policies ─▶ mutating webhooks ─┬▶ validation
@@ -11,9 +11,9 @@ import Logging
 ///          └────────── once more after a change ─────────┘
 /// ```
 ///
-/// A policy is invoked for each of its bindings and each of their parameters, in the order of the names. Which
-/// invocations there are is decided before the first one; `matchConditions` see the changes so far. In the second round
-/// only those take part that ran in the first and say `reinvocationPolicy: IfNeeded`.
+/// A policy is invoked for each of its bindings and each of their parameters, in the order of the names. The list of
+/// invocations is fixed before the first one runs; `matchConditions` see the changes so far. The second round runs only
+/// the invocations that ran in the first and whose policy has `reinvocationPolicy: IfNeeded`.
 ///
 /// Deletions and connections have nothing to change. Source: Kubernetes, "Mutating Admission Policy".
 final class MutatingPolicies: Sendable {
@@ -22,7 +22,7 @@ final class MutatingPolicies: Sendable {
     fileprivate let policy: MutatingPolicy
     fileprivate let binding: String
     fileprivate let parameters: Value
-    /// The one in which the policy sees the object.
+    /// The API version in which the policy sees the object.
     fileprivate let version: ResourceDefinition
   }
 
@@ -30,7 +30,7 @@ final class MutatingPolicies: Sendable {
   struct Round {
     var request: AdmissionRequest
     var hasChange = false
-    /// Those that want a second one.
+    /// The invocations to repeat in the second round.
     var due: [Invocation] = []
   }
 
@@ -49,9 +49,10 @@ final class MutatingPolicies: Sendable {
 
   /// The first round.
   ///
-  /// - Parameter request: made only where there is a policy.
-  /// - Returns: nil where there is none.
-  /// - Throws: 403 where a policy fails that mustn't; 500 where one leaves no object of the kind.
+  /// - Parameter request: called only if there is a policy.
+  /// - Returns: nil if there is no policy.
+  /// - Throws: 403 if a policy fails and its failures aren't ignored; 500 if a policy's result is not an object of the
+  ///   kind.
   func mutate(_ resource: ResourceDefinition, _ request: () -> AdmissionRequest) async throws(StatusError) -> Round? {
     guard resource.kind.group != ResourceDefinition.webhookGroup, let bound = try await bound.settled(), !bound.isEmpty
     else { return nil }
@@ -126,7 +127,7 @@ final class MutatingPolicies: Sendable {
     throw error
   }
 
-  /// - Returns: why conditions or mutations failed. The mutations behind one that fails are still made.
+  /// - Returns: why conditions or mutations failed. The mutations after a failed one are still applied.
   private func invoke(_ invocation: Invocation, _ round: inout Round) async throws(StatusError) -> [String] {
     let (policy, version) = (invocation.policy, invocation.version)
     var shown = try await context.converter.converted(round.request, to: version)
@@ -171,7 +172,7 @@ final class MutatingPolicies: Sendable {
     switch change {
     case .patch(let patch):
       do throws(PatchError) { return try JSONPatch.apply(patch, to: object) } catch {
-        // A test is how a patch says when it applies.
+        // A patch uses `test` operations as preconditions, so a failed test is not an error.
         if error.fault == .testFailed { return object }
         throw .init("JSON Patch: \(error.message)")
       }
@@ -183,7 +184,7 @@ final class MutatingPolicies: Sendable {
           throw .init(
             "error applying patch: failed to convert patch object to typed object: \(problems.joined(separator: "; "))")
         case .atomic(let paths):
-          // What the configuration doesn't name would be lost.
+          // An atomic value is replaced whole, so the parts that the configuration omits would be lost.
           throw .init(
             "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: "
               + paths.joined(separator: ", "))

@@ -5,15 +5,15 @@ import KubeKinds
 import Logging
 import Primitives
 
-/// Ends custom kinds: deletes the objects of a definition that is being deleted, then lets the definition go. A kind
-/// that waited for a name of it gets that.
+/// Finalizes CustomResourceDefinitions: deletes the custom resources of a definition that is being deleted, then
+/// removes its finalizer. A definition that was waiting for one of its names then gets that name.
 ///
-/// Every API server does it, and each deletion may come twice; that does no harm.
+/// Every API server runs a cleaner, so a deletion may be sent twice, which is harmless.
 struct CustomKindCleaner: Sendable {
   enum Limits {
     /// The least time between two attempts.
     static let interval: Duration = .milliseconds(500)
-    /// The most, while finalizers hold objects and nothing changes.
+    /// The longest time between two attempts, while finalizers block the objects and nothing changes.
     static let resync: Duration = .seconds(30)
   }
 
@@ -26,7 +26,7 @@ struct CustomKindCleaner: Sendable {
 
   /// Runs until the task is cancelled.
   func run() async {
-    // A kind whose objects are held keeps no other one from its end.
+    // Each definition gets its own task, so that one with blocked objects doesn't delay the deletion of the others.
     await withDiscardingTaskGroup { group in
       while !Task.isCancelled {
         let watcher = reader.cache.watch(
@@ -40,7 +40,7 @@ struct CustomKindCleaner: Sendable {
             group.addTask { await clean(definition) }
           }
         }
-        // The cache was filled anew, or isn't there yet.
+        // The cache was refilled, or isn't ready yet.
         try? await Task.pause(for: Limits.interval)
       }
     }
@@ -61,7 +61,7 @@ struct CustomKindCleaner: Sendable {
       let kind = GroupVersion(group: "apiextensions.k8s.io", version: "v1")
       guard let resource = reader.scheme().resource(kind, "customresourcedefinitions") else { return }
       var known = object
-      // Nobody comes back to it later: a write of any definition makes this one fail.
+      // Retry here, since nothing else will: a concurrent write of any definition makes this update fail.
       for _ in 0..<WritePipeline.Limits.attempts {
         let written = try await pipeline.update(known, to: known.value, of: resource, subresource: "", WriteOptions())
         if written != nil { break }
@@ -89,13 +89,13 @@ struct CustomKindCleaner: Sendable {
     }
   }
 
-  /// - Returns: whether the definition has been let go.
+  /// - Returns: whether the definition's finalizer has been removed, or the definition is gone.
   private func cleanOnce(_ definition: StoredObject) async throws(StatusError) -> Bool {
     guard
       let definitions = reader.scheme().resource(
         GroupVersion(group: "apiextensions.k8s.io", version: "v1"), "customresourcedefinitions")
     else { return true }
-    /// The definition as the store has it, unless another server has let it go, and there may be one of its name again.
+    /// The stored definition; nil if another server has finalized it, even if a new one of the same name exists.
     func current() async throws(StatusError) -> StoredObject? {
       let found = try await reader.stored(at: definition.key, of: definitions)
       return found?.uid == definition.uid ? found : nil
@@ -104,7 +104,7 @@ struct CustomKindCleaner: Sendable {
       Scheme.builtIn.resource(resource.groupResource) == nil
     {
       let left = try await lister.page(resource, namespace: "", ListOptions())
-      // Listed before the definition was looked at, they are its own.
+      // If the definition still exists after the list, the listed objects belong to it and not to a successor.
       guard try await current() != nil else { return true }
       for object in left.objects {
         var options = DeleteOptions()

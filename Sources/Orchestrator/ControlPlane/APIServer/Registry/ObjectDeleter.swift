@@ -41,7 +41,7 @@ struct ObjectDeleter: Sendable {
         }
         continue
       }
-      // The stored form is written back as it is: marking knows no versions.
+      // Write the object back in its stored form: marking it for deletion is the same in every API version.
       let outcome = try await writer.put(
         resource.storage.served(object), of: resource, key: old.key, expected: old.revision, options)
       switch outcome {
@@ -60,7 +60,7 @@ struct ObjectDeleter: Sendable {
     let grace = resource.isPod ? Self.podGrace(object, deletion.gracePeriodSeconds) : 0
     var finalizers = object["metadata"]["finalizers"].strings
     let own = ["orphan", "foregroundDeletion"]
-    // Nobody collects what Events own: a finalizer for that would stay for ever.
+    // The garbage collector ignores the dependents of Events, so a propagation finalizer would never be removed.
     let propagation: DeleteOptions.Propagation? =
       resource.storagePrefix == "events"
       ? .background : deletion.propagation ?? DeleteOptions.defaultPropagation(of: resource, finalizers: finalizers)
@@ -86,13 +86,13 @@ struct ObjectDeleter: Sendable {
     }
   }
 
-  /// How long a pod may take to end. One that runs nowhere ends at once.
+  /// A pod's grace period in seconds. It is zero for a pod that is unscheduled or has finished.
   private static func podGrace(_ pod: Value, _ requested: Int64?) -> Int64 {
     let phase = pod["status"]["phase"].string ?? ""
     if (pod["spec"]["nodeName"].string ?? "").isEmpty { return 0 }
     if phase == "Succeeded" || phase == "Failed" { return 0 }
     let grace = requested ?? pod["spec"]["terminationGracePeriodSeconds"].integer ?? 30
-    // Negative ones count as 1. Bounded, so that no clock overflows.
+    // A negative period counts as 1 second. The upper bound keeps time arithmetic from overflowing.
     return grace < 0 ? 1 : min(grace, 10 * 365 * 86_400)
   }
 }

@@ -20,7 +20,8 @@ extension StatusError {
       }
   }
 
-  /// For a write whose answer was lost. It has no `Retry-After`, on which Kubernetes' clients would send it again.
+  /// The error for a write whose response was lost. It has no `Retry-After`, which would make Kubernetes' clients
+  /// repeat the write.
   static func unknownOutcome(_ error: StoreError) -> StatusError {
     .internalError("the write may or may not have been applied: \(error.message)")
   }

@@ -66,7 +66,7 @@ final class StoreWriter: Sendable {
       throw .tooLarge("limit is \(Limits.objectBytes)")
     }
     func stored(_ revision: Revision) throws(StatusError) -> Outcome {
-      // The watch may have been faster than the answer.
+      // The watch event for this write may have arrived before the store's response.
       if !options.isDryRun, let object = cache.told(of: key, at: revision) { return .done(object) }
       let object = try self.object(
         written: form, as: bytes, key: key, at: revision, of: resource, packer: options.isDryRun ? nil : cache.packer)
@@ -133,7 +133,8 @@ final class StoreWriter: Sendable {
       case (.conflict(let current?)?, _?) where options.isIdempotent && current.value == bytes:
         return try stored(current.modRevision)
       case (_, let lostAnswer?):
-        // Also before a retry, which would bring back an object that was created and deleted meanwhile.
+        // Check the history before a retry too: the retry would bring back an object that was created and deleted
+        // meanwhile.
         if let start {
           guard let history = await history(of: resource, after: start) else { throw .unknownOutcome(lostAnswer) }
           let uid: String = AnyObjectView(form).uid
@@ -168,7 +169,8 @@ final class StoreWriter: Sendable {
         case .done(let revision):
           anticipate(companions, at: revision)
           return .done(StoredObject(object, revision: revision, packs: false))
-        // Gone, perhaps by an earlier attempt. After a conflict the caller would delete a new object of that name.
+        // The object is gone, perhaps deleted by an earlier attempt. Reporting a conflict would make the caller delete
+        // a new object of the same name.
         case .conflict(nil) where attempts > 1: return .done(object)
         case .conflict(let current?) where attempts > 1 && current.createRevision > object.revision:
           return .done(object)
@@ -210,7 +212,8 @@ final class StoreWriter: Sendable {
     return taken
   }
 
-  /// Tells the cache the companions that a write replaced, so that the next write sees them before the watch does.
+  /// Puts the companion values that a write replaced into the cache, so that the next write sees them before the watch
+  /// delivers them.
   private func anticipate(_ companions: [StoreSwap.Companion], at revision: Revision) {
     for case .replace(let key, _, let value) in companions {
       if let object = StoredObject.unindexed(key: key, value: value, at: revision) { cache.anticipate(object) }

@@ -15,13 +15,13 @@ struct WriteFence: Sendable {
   /// goes on with the Lease just read: otherwise a slow disk would stop all controllers.
   private static let leaseAttempts: Int = 3
 
-  /// What the request's header says.
+  /// The leader term in the current request's header.
   @TaskLocal static var term: LeaderTerm?
 
   private let prefix: String
   private let name: String
   private let isLease: Bool
-  /// Takes nil where the object doesn't exist.
+  /// Returns an error if the other object forbids the write. The argument is nil if that object doesn't exist.
   private let refusal: @Sendable (Value?) -> StatusError?
 
   /// The request's sender still leads.

@@ -15,11 +15,12 @@ struct DeleteOptions: Sendable {
   var propagation: Propagation?
   var uid: String?
   var revision: Revision?
-  /// The body says so: kubectl doesn't say it in the query.
+  /// Whether the body asks for a dry run. kubectl sends the option in the body, not in the query.
   var isDryRun = false
-  /// The client said `orphanDependents=false`: it alone is told 202 of an object that is still there.
+  /// Whether the client sent `orphanDependents=false`. Only such a client gets 202 if the object still exists.
   private(set) var expectsToWait = false
-  /// For an eviction that has spent no budget: it fails with ``turnedReady`` if the pod serves by now.
+  /// Set for an eviction that used no disruption budget. The deletion fails with ``turnedReady`` if the pod has become
+  /// ready since.
   var sparesReadyPod: Bool = false
 
   static let turnedReady: StatusError = .tooManyRequests("the pod became ready during eviction", retryAfterSeconds: 1)
@@ -47,7 +48,8 @@ struct DeleteOptions: Sendable {
     try self.init(decoded: value)
   }
 
-  /// The options in a body, or in an Eviction. A value of a wrong type is refused: what is overlooked here deletes.
+  /// Decodes the options in a body or in an Eviction. A value of the wrong type is refused, since ignoring an option
+  /// could delete something by mistake.
   init(sent: Value) throws(StatusError) {
     guard let schema = Self.schema else { throw .internalError("no schema for DeleteOptions") }
     let value: Value
@@ -92,7 +94,7 @@ struct DeleteOptions: Sendable {
     }
     expectsToWait = orphan == false
     if let seconds = gracePeriodSeconds, seconds < 0 {
-      // A negative period is as good as a wish for the shortest one. Source: Kubernetes' validation.
+      // A negative grace period is treated as the shortest one, 1 second. Source: Kubernetes' validation.
       gracePeriodSeconds = 1
     }
     if !errors.isEmpty { throw .invalidOptions(errors, kind: "DeleteOptions") }
@@ -118,7 +120,7 @@ struct DeleteOptions: Sendable {
 
   // MARK: Dependents
 
-  /// What becomes of an object's dependents where nobody says it: the finalizers that it has decide, then its kind.
+  /// The propagation policy when the request names none. The object's finalizers decide first, then its kind.
   static func defaultPropagation(
     of resource: ResourceDefinition, finalizers: [String]
   ) -> Propagation? {
@@ -126,8 +128,8 @@ struct DeleteOptions: Sendable {
     return .orphan
   }
 
-  /// The pods of these stay, as they did before there was garbage collection. Source: Kubernetes, "Jobs" and
-  /// "ReplicationController".
+  /// Jobs and ReplicationControllers orphan their pods by default, as they did before Kubernetes had garbage
+  /// collection. Source: Kubernetes, "Jobs" and "ReplicationController".
   private static func orphansByDefault(_ resource: ResourceDefinition) -> Bool {
     isJob(resource) || resource.groupResource == GroupResource(group: "", resource: "replicationcontrollers")
   }
@@ -136,7 +138,7 @@ struct DeleteOptions: Sendable {
     resource.groupResource == GroupResource(group: "batch", resource: "jobs")
   }
 
-  /// What a client is told that deletes such an object without a word about its dependents.
+  /// The warning for a client that deletes a Job without a propagation policy.
   func warnings(for resource: ResourceDefinition) -> [String] {
     guard propagation == nil, Self.isJob(resource) else { return [] }
     return [

@@ -8,7 +8,7 @@ struct Patch: Sendable {
   let value: Value
   let duplicates: [String]
 
-  /// What PATCH takes.
+  /// The patch types that PATCH accepts.
   static let kinds = [PatchKind.json, .merge, .strategic, .apply]
   static let mediaTypes = kinds.map(\.rawValue)
 
@@ -32,7 +32,7 @@ struct Patch: Sendable {
     }
   }
 
-  /// What a client is told whose patch makes something that its kind can't be.
+  /// The error for a patch whose result is not a valid object of its kind.
   func refusal(of result: Value, _ why: String) -> StatusError {
     .unusable(value, kind, result: result, why)
   }
@@ -43,7 +43,7 @@ struct Patch: Sendable {
       case .json: return try JSONPatch.apply(value, to: object)
       case .merge: return try MergePatch.apply(value, to: object)
       case .strategic: return try StrategicMergePatch.apply(value, to: object, schema: schema)
-      // Merged by ownership, not by this: `FieldManager.apply`.
+      // Apply patches are merged by field ownership in `FieldManager.apply`, not here.
       case .apply: throw PatchError(fault: .malformed, message: "server-side apply cannot be handled as a plain patch")
       }
     } catch {

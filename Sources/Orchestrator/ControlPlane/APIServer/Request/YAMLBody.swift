@@ -5,10 +5,10 @@ import KubeYAML
 extension Value.Parsed {
   /// Reads a request's body as YAML.
   ///
-  /// - Throws: 400 for what is none, and for repeated keys where the request wants strict validation: clients know
-  ///   those by their lines.
+  /// - Throws: 400 for invalid YAML, and for duplicate keys under strict validation: clients expect those to be
+  ///   reported by line number.
   init(yamlOf request: HTTPRequest) throws(StatusError) {
-    // Most of it is JSON, which is read much faster.
+    // Most YAML bodies are really JSON, which parses much faster.
     let first = request.body.first { !" \t\r\n".utf8.contains($0) }
     if first == UInt8(ascii: "{"), let parsed = try? Value.parse(request.body) {
       self = parsed

@@ -1,6 +1,7 @@
 import Synchronization
 
-/// Bounds the memory of all requests with large bodies. Seats count requests, whatever their size, and exempt some.
+/// Bounds the memory of all requests with large bodies. Flow control can't do this: it counts requests regardless of
+/// size, and exempts some.
 ///
 /// A body counts twice: as bytes from its arrival on, and, against a much lower bound, while it is decoded into objects
 /// of many times its size. A request beyond the first bound gets 429. One beyond the second waits its turn.

@@ -49,7 +49,7 @@ struct ConfigurationField {
     ConfigurationError(path.isEmpty ? problem : "\(path): \(problem)")
   }
 
-  /// Refuses other fields: one that is misspelt would change the meaning without a word.
+  /// Refuses any field not in `names`: a misspelt field would silently change the meaning of the file.
   func allow(_ names: String...) throws(ConfigurationError) {
     guard value.isNull || value.object != nil else { throw error("must be a mapping") }
     if let other = value.members.first(where: { !names.contains($0.key) }) {

@@ -1,4 +1,4 @@
-/// How the API server finds kubelets and whose certificates it believes, by kube-apiserver's flags.
+/// How the API server finds kubelets and verifies their certificates, as set by kube-apiserver's flags.
 public struct KubeletOptions: Sendable {
   /// `--kubelet-certificate-authority`, in PEM; nil where it isn't given.
   public var authorityPEM: String?

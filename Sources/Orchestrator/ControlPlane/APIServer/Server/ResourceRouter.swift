@@ -72,12 +72,12 @@ final class ResourceRouter: Sendable {
     try reader.cache.checkGoverningObjects()
     let groupVersion = GroupVersion(group: info.group, version: info.version)
     guard let resource = reader.scheme().resource(groupVersion, info.resource) else {
-      // Custom kinds are known once the cache is filled.
+      // Custom resources are known only once the cache is filled.
       throw reader.cache.isReady ? .unknownPath : .serviceUnavailable("the server is starting")
     }
     if let text = resource.deprecation { warnings.add([text]) }
     let isNamespaceMissing = resource.isNamespaced && info.namespace.isEmpty
-    // A namespace lies in itself, as far as roles go, and in no other.
+    // For authorization, a Namespace object is in its own namespace, and in no other.
     let isNamespaceItself = info.resource == "namespaces" && info.name == info.namespace
     let isNamespaceTooMuch = !resource.isNamespaced && !info.namespace.isEmpty && !isNamespaceItself
     let needsNamespace = !["list", "watch"].contains(info.verb)
@@ -91,7 +91,7 @@ final class ResourceRouter: Sendable {
     guard info.subresource.isEmpty else { return try await dispatchSubresource(call) }
     if info.verb == "create", resource.isEnding { throw .ending(resource.groupResource) }
     guard resource.verbs.contains(info.verb) else { throw notAllowed(call) }
-    // One makes objects in a collection, and changes them by their names.
+    // A create must address a collection, and an update or a patch must name an object.
     let isMisplaced =
       info.verb == "create" ? !info.name.isEmpty : ["update", "patch"].contains(info.verb) && info.name.isEmpty
     if isMisplaced { throw .methodNotAllowed }
@@ -121,7 +121,7 @@ final class ResourceRouter: Sendable {
     guard let subresource = call.resource.subresource(call.info.subresource) else {
       throw .unknownPath
     }
-    // What methods there are besides, OPTIONS for instance, is for the pod or the node to judge.
+    // Proxy requests skip the verb check: the pod or the node decides which methods it allows, such as OPTIONS.
     if subresource.name == "proxy" {
       return call.info.resource == "nodes"
         ? try await nodeProxy.connect(call) : try await proxy.connect(call)

@@ -21,7 +21,7 @@ final class AccessKeeper: Sendable {
     static let interval: Duration = .milliseconds(500)
   }
 
-  /// What the settings are handed to.
+  /// The server components that receive the settings.
   struct Parts: Sendable {
     let authenticator: Authenticator
     let roles: RoleAuthorizer
@@ -33,11 +33,11 @@ final class AccessKeeper: Sendable {
   private struct State {
     var context: AccessReader.Context
     var local: [String: AccessFlag]
-    /// As last published, or as read at the start.
+    /// The shared flags as last published, or as read at startup.
     var shared: [String: AccessFlag]
     var record: AccessRecord = AccessRecord()
     var parts: Parts?
-    /// The last one that was logged.
+    /// The last error that was logged.
     var failure: String?
   }
 
@@ -83,7 +83,7 @@ final class AccessKeeper: Sendable {
     }
   }
 
-  /// Takes up changes until cancelled.
+  /// Applies changes to the files and to the store's record until cancelled.
   func follow() async {
     async let files: Void = followFiles()
     if let setting { await followRecord(setting) }
@@ -117,7 +117,7 @@ final class AccessKeeper: Sendable {
       state = next
       guard let parts = next.parts else { return }
       for provider in next.context.providers { provider.keepFresh() }
-      // What records and restricts comes before what lets in.
+      // Apply auditing and restrictions before the authenticators that let users in.
       parts.auditLog.use(settings.auditPolicy, webhook: settings.auditWebhook)
       parts.authenticator.anonymousPaths.replace(by: settings.anonymousPaths)
       parts.roles.links.replace(by: settings.authorizers)
@@ -144,7 +144,7 @@ final class AccessKeeper: Sendable {
       var next = state.withLock { $0 }
       next.record = old ?? AccessRecord()
       try next.record.take(flags)
-      // Groups that are right alone may contradict each other.
+      // Flag groups that are each valid may contradict each other, so validate the merged record.
       if next.record != old { _ = try settings(of: next) }
       return next.record
     }
@@ -169,7 +169,7 @@ final class AccessKeeper: Sendable {
       }
     }
     while !Task.isCancelled {
-      // The watch cache reports a store that fails.
+      // Store errors are ignored here, because the watch cache already reports them.
       if let (stored, revision) = try? await store.get(setting.key) {
         note(stored)
         try? await store.watch(.key(Array(setting.key.utf8)), from: revision.next) { update in
@@ -208,7 +208,7 @@ final class AccessKeeper: Sendable {
     }
   }
 
-  /// Not a pipe, and not a file that is gone: the copy stays in force.
+  /// False for a pipe or a deleted file, whose earlier copy stays in force.
   private static func canBeReadAgain(_ path: String) -> Bool {
     (try? URL(filePath: path).resolvingSymlinksInPath().resourceValues(forKeys: [.isRegularFileKey]))?.isRegularFile
       == true

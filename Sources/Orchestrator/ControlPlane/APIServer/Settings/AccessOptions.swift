@@ -1,14 +1,15 @@
 import HTTP1Client
 import Logging
 
-/// The flags that say who gets in, who decides, and where requests are recorded. `Docs/Cluster/Authentication.md` lists them.
+/// The flags for authentication, authorization and auditing. `Docs/Cluster/Authentication.md` lists them.
 public struct AccessOptions: Sendable {
   /// The values of each flag, by its name without dashes in front.
   public typealias Flags = [String: [String]]
 
-  /// For this server alone. They come before the cluster's.
+  /// Flags for this server alone. They override the cluster's flags.
   public var local: Flags = [:]
-  /// What this server publishes to all that follow the cluster's settings. Nil: it doesn't follow them.
+  /// Flags that this server publishes to all servers that follow the cluster's settings. Nil if this server doesn't
+  /// follow them.
   public var shared: Flags?
   /// Which proxy leads to a provider or a webhook.
   public var proxy: @Sendable (HTTPTarget) throws -> HTTPProxy? = { _ in nil }
@@ -28,7 +29,7 @@ struct AccessFlag: Codable, Equatable, Sendable {
   var files: [String: String] = [:]
 }
 
-/// Flags that belong together. The cluster's settings are replaced and removed by the group.
+/// Flags that belong together. The cluster's settings are replaced and removed one whole group at a time.
 enum AccessGroup: String, CaseIterable {
   case oidc, authorization, audit
   case tokenWebhook = "token-webhook"

@@ -18,7 +18,8 @@ extension AccessReader {
       settings.anonymousPaths = try Self.anonymousPaths(root["anonymous"])
     }
     if flags["oidc-issuer-url"] != nil { issuers = [try issuerOfFlags()] }
-    // As a provider's, the token of a deleted service account would count.
+    // A provider must not share the service account issuer, or a deleted service account's token would pass as an ID
+    // token.
     var taken = Set(settings.tokens.issuers.isEmpty ? [ServiceAccountTokens.usualIssuer] : settings.tokens.issuers)
     for issuer in issuers where !taken.insert(issuer.url).inserted {
       throw ConfigurationError("the issuer \(issuer.url) is given twice, or is also the service account issuer")

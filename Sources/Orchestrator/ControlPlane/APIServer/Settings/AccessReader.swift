@@ -4,13 +4,13 @@ import Logging
 import Primitives
 import TextFiles
 
-/// Makes ``AccessSettings`` of flags. It reads the files of which a flag has no copy yet, and keeps the copies.
+/// Builds ``AccessSettings`` from flags. It reads each file that a flag has no copy of yet, and keeps the copy.
 ///
-/// A flag that nothing asks for is an error: it lacks the flag that it belongs to, or is from a later release.
+/// An unused flag is an error: either the flag that it depends on is missing, or it is from a later release.
 final class AccessReader {
   struct Context: Sendable {
     var proxy: RemoteServer.ProxyChoice = { _ in nil }
-    /// Those in use, whose keys are known.
+    /// The providers already in use, whose keys have been fetched.
     var providers: [OpenIDProvider] = []
     let logger: Logger
   }
@@ -151,7 +151,7 @@ final class AccessReader {
     switch mode {
     case "Node": return .node
     case "RBAC": return .roles
-    // It restricts nothing, so nobody gets in because it is left out.
+    // Skipping this mode is safe: it denies nothing, so leaving it out lets nobody in.
     case "AlwaysAllow": return nil
     case "Webhook":
       let (prefix, usual) = ("authorization-webhook-", AuthorizationWebhook.Limits.self)

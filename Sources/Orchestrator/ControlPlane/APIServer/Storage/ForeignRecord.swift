@@ -9,9 +9,10 @@ import KubeKinds
 /// |---|---|
 /// | built-in | protobuf, some in the version of the release before |
 /// | CustomResourceDefinition | JSON in `v1beta1`, which has another shape |
-/// | APIService, custom kinds | JSON |
+/// | APIService, custom resources | JSON |
 ///
-/// Its JSON ends in a line feed, and ours never does. It reads ours as it is, so nothing is rewritten for either way.
+/// kube-apiserver's JSON ends in a line feed, and ours never does. kube-apiserver reads our JSON as it is, so nothing
+/// is rewritten for a switch in either direction.
 enum ForeignRecord {
   struct Unreadable: Error, CustomStringConvertible {
     let description: String
@@ -83,7 +84,7 @@ enum ForeignRecord {
     if let client {
       spec["conversion"]["webhook"] = ["clientConfig": client, "conversionReviewVersions": reviews ?? ["v1beta1"]]
     }
-    // The default is true there, and false here.
+    // The default is true in `v1beta1`, and false in `v1`.
     spec["preserveUnknownFields"] = spec["preserveUnknownFields"] == false ? .null : true
     definition["spec"] = spec
     definition["apiVersion"] = "apiextensions.k8s.io/v1"

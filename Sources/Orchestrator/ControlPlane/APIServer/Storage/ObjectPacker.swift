@@ -1,7 +1,8 @@
 import KubeAPI
 import Synchronization
 
-/// Finds each object a similar one to be packed with: the last plain one whose key is the same up to its last dash.
+/// Compresses each object against a similar one, its sample: the last uncompressed object whose key is the same up to
+/// the last dash.
 final class ObjectPacker: Sendable {
   enum Limits {
     /// Smaller objects gain too little. Larger ones are rare, and LZ4 looks back only 64 KiB.
@@ -12,9 +13,9 @@ final class ObjectPacker: Sendable {
 
   private let samples = Mutex<[String: (json: PackedJSON, labels: Value)]>([:])
 
-  /// - Returns: the object's JSON, and its labels, in the sample's storage where they are the same.
+  /// - Returns: the object's JSON and its labels. Labels equal to the sample's share the sample's storage.
   func pack(_ text: [UInt8], labels: Value, at key: String) -> (json: PackedJSON, labels: Value) {
-    // A dictionary outlives its object, which a Secret must not.
+    // Secrets are never packed: an object's JSON can outlive the object as a compression dictionary.
     guard Limits.objectBytes.contains(text.count), !key.utf8.starts(with: "/registry/secrets/".utf8),
       let end = key.utf8.lastIndex(where: { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "/") })
     else { return (PackedJSON(plain: text), labels) }

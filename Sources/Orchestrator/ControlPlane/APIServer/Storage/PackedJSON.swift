@@ -4,7 +4,7 @@ import CLZ4
 ///
 /// The pods of one template differ in a few names, addresses and times, so a block is a small part of the text.
 struct PackedJSON: Sendable {
-  /// The text itself where there is no block. Otherwise shared with other objects.
+  /// The plain JSON if `block` is empty. Otherwise the LZ4 dictionary, shared with other objects.
   private let dictionary: [UInt8]
   private let block: [UInt8]
   /// Bytes of the text.
@@ -14,7 +14,7 @@ struct PackedJSON: Sendable {
     (dictionary, block, count) = (text, [], text.count)
   }
 
-  /// Packs a text with the dictionary of `similar`. It stays plain unless that leaves a third of it at most.
+  /// Compresses a text with the dictionary of `similar`. The text stays plain unless it shrinks to a third or less.
   init(_ text: [UInt8], like similar: PackedJSON) {
     // Its 16 KiB stay uninitialized: loading a dictionary resets them.
     let stream = UnsafeMutablePointer<LZ4_stream_t>.allocate(capacity: 1)

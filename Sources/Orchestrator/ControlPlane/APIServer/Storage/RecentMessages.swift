@@ -5,7 +5,7 @@ import Synchronization
 /// Bounds the memory of objects' protobuf messages, which the objects hold themselves.
 ///
 /// A version of an object is encoded for the first client that asks for protobuf; all other watchers and lists share
-/// the result. It goes with the object, or when so many newer messages were made that a limit is reached.
+/// the result. The message is freed with the object, or evicted when newer messages reach a limit.
 final class RecentMessages: Sendable {
   enum Limits {
     static let bytes = 64 << 20
@@ -14,7 +14,7 @@ final class RecentMessages: Sendable {
 
   struct Message: Sendable {
     let form: ObjectIdentifier
-    /// Whether it is of another version than the stored one.
+    /// Whether the message is in a different API version than the stored object.
     let isConverted: Bool
     let bytes: [UInt8]
   }
@@ -24,7 +24,7 @@ final class RecentMessages: Sendable {
     let bytes: Int
   }
 
-  /// One for the process, as its memory is.
+  /// One instance per process, since it bounds the process's memory.
   static let shared = RecentMessages()
 
   /// Oldest first.

@@ -1,10 +1,10 @@
 import HostEnvironment
 
 extension WatchCache {
-  /// Wake-ups for a loop that keeps something in line with cached objects: one at the start, and one after every
-  /// change. Those that come while the loop works count as one. The watches end with the loop.
+  /// A stream of wake-ups for a loop that reconciles something with cached objects: one at the start, and one after
+  /// every change. Wake-ups that arrive while the loop is busy are coalesced. The watches end with the loop.
   ///
-  /// - Parameter interval: between further wake-ups, which need no change.
+  /// - Parameter interval: the period of additional wake-ups that fire even without a change.
   func changes(of sources: [(prefix: String, bucket: Bucket)], andEvery interval: Duration? = nil) -> AsyncStream<Void>
   {
     let (wakeUps, wakeUp) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))

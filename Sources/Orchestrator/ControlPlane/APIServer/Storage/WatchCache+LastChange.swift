@@ -1,9 +1,11 @@
 import Primitives
 import Synchronization
 
-/// Whoever computes something of a resource's objects does it anew when their last change is another than before.
+/// Lets code that derives state from a resource's objects recompute it only when the revision of their last change
+/// differs.
 extension WatchCache {
-  /// The revision of a resource's last change, kept current for those who ask with every request. It takes no lock.
+  /// The revision of a resource's last change, kept current for callers that check it on every request. Reading it
+  /// takes no lock.
   final class LastChange: Sendable {
     private let value = Atomic<Int64>(0)
 
@@ -17,9 +19,9 @@ extension WatchCache {
   /// When an object of a resource changed last, as far as is known.
   func lastChange(below prefix: String) -> Revision { state.withLock { $0.lastChange(below: prefix) } }
 
-  /// Updates what somebody derives from a resource's objects, at the cost of the changes.
+  /// Lets a caller update state derived from a resource's objects incrementally, in time proportional to the changes.
   ///
-  /// - Parameter last: the newest event of the call before, which this call replaces.
+  /// - Parameter last: the newest event seen by the previous call; this call updates it.
   /// - Returns: the events since then; or all objects, if that event is no longer kept or the cache was filled again.
   func changes(below prefix: String, after last: inout Event?) -> (events: [Event], all: [StoredObject]?) {
     state.withLock { state in

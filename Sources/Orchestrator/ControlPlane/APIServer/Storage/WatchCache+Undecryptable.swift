@@ -1,10 +1,11 @@
 import KubeAPI
 import Synchronization
 
-/// Objects that are in the store and can't be decrypted. They are not absent: whoever would see one gets an error.
+/// Objects that are in the store and can't be decrypted. They don't count as absent: a request that would return one
+/// gets an error.
 extension WatchCache {
-  /// What the server reads from the cache alone to judge requests. Without one of them it would let in too much, or
-  /// deny that a kind exists.
+  /// The resources that the server reads only from the cache to admit and route requests. With one of their objects
+  /// missing, it would admit too much, or deny that a kind exists.
   private static let governingPrefixes = [
     SchemeSource.definitions, Aggregation.prefix, "/registry/mutatingwebhookconfigurations/",
     "/registry/validatingwebhookconfigurations/", "/registry/validatingadmissionpolicies/",
@@ -18,8 +19,8 @@ extension WatchCache {
 
   /// - Parameters:
   ///   - namespace: empty for all.
-  ///   - name: the only one that is asked for, if so.
-  /// - Throws: 500 where such an object can't be decrypted.
+  ///   - name: the object's name, if the request is for a single object.
+  /// - Throws: 500 if an object in this scope can't be decrypted.
   func checkDecrypted(prefix: String, namespace: String, name: String? = nil) throws(StatusError) {
     guard let failures = state.withLock({ $0.undecryptable[prefix] }) else { return }
     let scope = namespace.isEmpty ? prefix : "\(prefix)\(namespace)/"
@@ -29,7 +30,7 @@ extension WatchCache {
     throw .internalError(first.value + (found.count > 1 ? " (and \(found.count - 1) more)" : ""))
   }
 
-  /// - Throws: 500 where the server can't read what it must judge requests by.
+  /// - Throws: 500 if an object below `governingPrefixes` can't be decrypted.
   func checkGoverningObjects() throws(StatusError) {
     guard hasUndecryptable else { return }
     for prefix in Self.governingPrefixes { try checkDecrypted(prefix: prefix, namespace: "") }

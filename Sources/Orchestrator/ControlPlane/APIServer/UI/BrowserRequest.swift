@@ -15,7 +15,8 @@ struct BrowserRequest: Sendable {
   var page: String { "https://\(host)/ui/" }
   private var protocols: [String] { request.fields.elements(of: "Sec-WebSocket-Protocol") }
 
-  /// Browsers set these two fields themselves. One must be there, and neither may speak against it.
+  /// Browsers set `Origin` and `Sec-Fetch-Site` themselves. At least one must be present, and neither may indicate
+  /// another origin.
   var isFromOwnOrigin: Bool {
     let verdicts = [
       request.fields["Origin"].map { $0.lowercased() == "https://" + host.lowercased() },
@@ -26,7 +27,7 @@ struct BrowserRequest: Sendable {
 
   // MARK: The session
 
-  /// Cookies know no ports, and a machine may run several clusters.
+  /// The name includes the port, because cookies aren't scoped by port and a machine may run several clusters.
   private var cookieName: String {
     "__Secure-martlet-\(host.split(separator: ":").last.flatMap { UInt16($0) } ?? 443)"
   }
@@ -41,7 +42,7 @@ struct BrowserRequest: Sendable {
       ?? protocols.first { $0.hasPrefix(Self.protocolPrefix) }.map { String($0.dropFirst(Self.protocolPrefix.count)) }
   }
 
-  /// Nil where a half is missing.
+  /// The session's secret; nil if the cookie or the key is missing.
   var secret: WebSessions.Secret? {
     let start = cookieName + "="
     let cookies = request.fields.values(of: "Cookie").flatMap { $0.split(separator: ";") }
@@ -53,9 +54,9 @@ struct BrowserRequest: Sendable {
 
   // MARK: For the router
 
-  /// The request without any credential, and with the API's own path.
+  /// The request without any credential, and with `/ui` removed from API paths.
   ///
-  /// - Throws: 403 for what would bring a pod's page into the session.
+  /// - Throws: 403 for proxy subresources, which would let a page served by a pod into the session.
   func forwarded() throws(StatusError) -> HTTPRequest {
     var forwarded = request
     for name in ["Cookie", "Martlet-Key", "Authorization"] { forwarded.fields[name] = nil }

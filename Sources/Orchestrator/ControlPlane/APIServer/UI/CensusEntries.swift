@@ -21,7 +21,7 @@ struct Room: Sendable {
 }
 
 struct PodEntry: CensusEntry {
-  /// `states.js` tells the same states of the pods that the page reads itself.
+  /// `states.js` derives the same states for the pods that the page reads itself.
   enum State: Int, CaseIterable {
     case running, waiting, failing, finished
   }
@@ -31,7 +31,7 @@ struct PodEntry: CensusEntry {
 
   let state: State
   let node: String
-  /// Nothing where the pod has ended.
+  /// The pod's resource requests; zero if the pod has finished.
   let requests: Room
 
   init(_ object: Value) {

@@ -4,12 +4,13 @@ import KubeKinds
 
 /// Counts pods and nodes for the page, so that no browser has to fetch 50,000 objects to show ten numbers.
 ///
-/// The first question parses all of them. Later ones walk the cache beside what was kept, and parse what has changed. A
-/// minute after the last question everything is dropped: a server that nobody looks at does and keeps nothing.
+/// The first query parses every object. Later queries compare the cache with the kept entries, and parse only the
+/// changed objects. A minute after the last query all entries are dropped, so an unused UI costs neither CPU nor
+/// memory.
 actor ClusterCensus {
   enum Limits {
     static let idle: Duration = .seconds(60)
-    /// Parsed before other requests get the thread.
+    /// Objects parsed before yielding the thread to other requests.
     static let objectsPerTurn = 256
     static let nodesPerPage = 200
     static let namespaces = 12
@@ -19,7 +20,7 @@ actor ClusterCensus {
   struct NodeQuery: Sendable {
     var offset: Int
     var limit: Int
-    /// A part of the names, or the whole name.
+    /// A substring of the node names to match, or the whole name with `isExact`.
     var name: String
     var isExact: Bool
     var isOnlyTrouble: Bool
@@ -35,7 +36,7 @@ actor ClusterCensus {
   private let cache: WatchCache
   private var pods: Entries<PodEntry> = []
   private var nodes: Entries<NodeEntry> = []
-  /// Shared by all who ask while it runs.
+  /// The update in progress, shared by all concurrent queries.
   private var update: Task<Void, Never>?
   private var dropping: Task<Void, any Error>?
 

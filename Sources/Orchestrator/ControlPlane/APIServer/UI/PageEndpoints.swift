@@ -10,9 +10,10 @@ import Reachability
 import SwiftASN1
 import X509
 
-/// What the page needs and Kubernetes' API lacks. Each answer takes the rights to read all that it is made of.
+/// Endpoints that the web page needs and Kubernetes' API lacks. Each requires permission to read all the data that its
+/// response is built from.
 ///
-/// | below `/ui/` | answers | takes |
+/// | below `/ui/` | answers | needs |
 /// |---|---|---|
 /// | `links` (POST) | the secret of a one-time link with the caller's rights | a certificate or a token |
 /// | `session` | who the caller is | |
@@ -22,7 +23,7 @@ import X509
 /// | `data/nodes?offset=&limit=&name=&exact=&trouble=&sort=` | nodes, sums | `list` on nodes; on pods for requests |
 /// | `data/events?namespace=` | the newest events, as a list to watch from | `list` on events |
 /// | `data/search?text=&namespace=` | objects whose names contain the text | `list`, for each kind |
-/// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` takes |
+/// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` needs |
 /// | `data/reach?kind=&namespace=&name=&from=` | the hops of a Service or an Ingress | `get`; each hop its own |
 /// | `data/doctor?name=` | the findings of `martlet doctor` on a node | `get` on `nodes/proxy` |
 struct PageEndpoints: Sendable {
@@ -67,7 +68,7 @@ struct PageEndpoints: Sendable {
     try await reader.waitForCache(.zero)
     let text = { (name: String) in request.target.value(of: name) ?? "" }
     let namespace = text("namespace")
-    // It becomes part of a key.
+    // The namespace becomes part of a store key.
     guard !namespace.utf8.contains(UInt8(ascii: "/")) else {
       throw .badRequest("\(quoted(namespace)) is not a valid namespace name")
     }
@@ -109,7 +110,8 @@ struct PageEndpoints: Sendable {
     }
   }
 
-  /// A link lives by the credential that made it, so a session can't prolong itself, and an impersonation makes none.
+  /// A link is tied to the credential that created it. So a session can't extend itself with a link, and an
+  /// impersonated request can't create one.
   private func link(_ request: HTTPRequest, _ user: UserInfo) async throws(StatusError) -> Value {
     guard WebUI.sender == nil, !request.fields.contains("Impersonate-User") else {
       throw StatusError(

@@ -3,10 +3,11 @@ import KubeClient
 import Scheduler
 import Synchronization
 
-/// `martlet explain` for the page: decided here, where the objects are, and cut to what a person reads.
+/// `martlet explain` for the web page. It is computed on the server, which has the objects, and trimmed to a readable
+/// size.
 final class PlacementExplainer: Sendable {
   enum Limits {
-    /// Nodes that are told in full, the best first. The others are counted by their reasons.
+    /// Maximum nodes reported in full, best first. The other nodes are only counted by reason.
     static let nodes = 20
   }
 
@@ -85,7 +86,8 @@ final class PlacementExplainer: Sendable {
       }, storageClass: find(in: objects.classes))
   }
 
-  /// The best first; of the nodes that don't fit, those that lack only resources, and the least of them.
+  /// The sort key, best node first. Among nodes that don't fit, those that lack only resources come first, ordered by
+  /// the smallest shortfall.
   private static func rank(of node: Explanation.Node) -> (Int, Double, Int64, String) {
     let others = node.filters.reduce(0) { $0 + $1.reasons.count } - node.shortages.count
     let lack = node.shortages.reduce(0.0) { $0 + 1 - Double($1.free.milliValue) / Double($1.wanted.milliValue) }
@@ -110,7 +112,8 @@ final class PlacementExplainer: Sendable {
 }
 
 extension Sequence<StoredObject> {
-  /// Hands over their values one by one, with pauses for other requests. What replicas share is parsed once.
+  /// Parses each object and passes it to `take`, yielding to other requests now and then. Subtrees that replicas share
+  /// are parsed once.
   func parse(_ take: (Value) -> Void) async {
     let cache = SubtreeCache()
     for (index, object) in enumerated() {

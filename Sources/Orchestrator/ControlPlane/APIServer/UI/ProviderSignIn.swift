@@ -11,7 +11,7 @@ import Primitives
 /// code, so the page never sees a token or the client's secret.
 /// Source: OpenID Connect Core 1.0, sections 3.1 and 12; RFC 7636.
 struct ProviderSignIn: Sendable {
-  /// Asked for where the provider lists them.
+  /// The default scopes. Each is requested if the provider lists it as supported.
   private static let usualScopes: [String] = ["email", "profile", "groups", "offline_access"]
 
   let issuer: TokenIssuer

@@ -7,12 +7,12 @@ import KubeClient
 import NIOPosix
 import Primitives
 
-/// Asks each member of the store how it is, as `etcdctl endpoint status --cluster` does. It works with etcd too.
+/// Asks each member of the store for its status, as `etcdctl endpoint status --cluster` does. It works with etcd too.
 actor StoreSurvey {
   enum Limits {
-    /// For each call; a member that takes longer is shown as silent.
+    /// The timeout of each call. A member that takes longer is shown as not responding.
     static let patience: Duration = .seconds(1)
-    /// However many look, the store is asked this often at most.
+    /// Minimum time between two surveys, however many clients ask.
     static let interval: Duration = .milliseconds(500)
   }
 
@@ -29,7 +29,8 @@ actor StoreSurvey {
     connect = HTTP2Transport.connector(group: group) {
       guard let directory = configuration.dataDirectory, !configuration.storeEndpoints.contains(where: \.isSecure)
       else { return try configuration.storeTLS() }
-      // `martlet up` has this machine's member on the loopback. The others know it by this certificate.
+      // Under `martlet up` the endpoint is this machine's member, on the loopback. The other members accept that
+      // member's certificate.
       let texts = try ["ca.crt", "member.crt", "member.key"].map {
         try String(contentsOfFile: "\(directory)/pki/etcd/\($0)", encoding: .utf8)
       }
@@ -51,7 +52,7 @@ actor StoreSurvey {
   private struct Report: Sendable {
     /// etcd's StatusResponse.
     let status: Fields
-    /// Of a linearizable read, which takes the leader and a quorum; nil where it failed.
+    /// The latency of a linearizable read, which needs the leader and a quorum; nil if the read failed.
     let latency: Duration?
     /// etcd's MemberListResponse.
     let list: Fields?
@@ -114,14 +115,14 @@ actor StoreSurvey {
     }
     guard let list = await call("Cluster/MemberList") else { return nil }
     let start = MonotonicTime.now
-    // Of the key "\0", which nobody has.
+    // Time a read of the key "\0", which doesn't exist.
     let latency = await call("KV/Range", [0x0A, 1, 0]).map { _ in MonotonicTime.now - start }
     return await call("Maintenance/Status").map { Report(status: $0, latency: latency, list: list) }
   }
 }
 
-/// A protobuf message by the numbers of its fields: the API server links no generated messages. What can't be read is
-/// missing.
+/// A protobuf message accessed by field number, since the API server links no generated message types. Fields that
+/// can't be parsed are treated as absent.
 private struct Fields: Sendable {
   private var numbers: [UInt32: UInt64] = [:]
   private var pieces: [UInt32: [[UInt8]]] = [:]

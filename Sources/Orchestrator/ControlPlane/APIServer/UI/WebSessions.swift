@@ -8,22 +8,22 @@ import Primitives
 
 /// One-time links and sessions. They are records of the store, so all API servers know the same ones.
 ///
-/// A secret is `OWNER.RANDOM`. Its record is `/registry/websessions/OWNER/SHA-256`, sealed with a key that only the
-/// secret gives: the store and its snapshots tell neither a secret nor the token behind it. A lease removes the record.
+/// A secret is `OWNER.RANDOM`. Its record is `/registry/websessions/OWNER/SHA-256`, sealed with a key derived from the
+/// secret, so the store and its snapshots reveal neither a secret nor the token behind it. A lease removes the record.
 ///
 /// A link is used by deleting its record in a transaction, which succeeds once.
 struct WebSessions: Sendable {
   enum Limits {
     static let link: Duration = .seconds(10 * 60)
     static let session: Duration = .seconds(8 * 3_600)
-    /// Links and sessions of one user; one more ends the oldest.
+    /// Maximum links and sessions per user. Creating another deletes the oldest.
     static let recordsPerUser = 64
     /// How long one server has to renew a token before another may try, and how often the others look.
     static let renewal: Duration = .seconds(45)
     static let renewalPoll: Duration = .milliseconds(200)
   }
 
-  /// Whose rights a link or a session has, and for how long at most.
+  /// The user whose permissions a link or a session has, and the limits on its lifetime.
   struct Grant: Sendable {
     var user: UserInfo
     /// Checked at every use. Nil where a certificate was shown.
@@ -51,7 +51,7 @@ struct WebSessions: Sendable {
     fileprivate var text: String { "\(cookie).\(key)" }
   }
 
-  /// Part of what is hashed, so that neither is taken for the other.
+  /// Included in the hash, so that a link's secret can't be used as a session's, or the reverse.
   private enum Purpose: String {
     case link, session
   }
@@ -73,7 +73,7 @@ struct WebSessions: Sendable {
     return (secret, try await write(grant, .link, secret, for: Limits.link))
   }
 
-  /// - Returns: nil for a link that was used, has ended, or never was one.
+  /// - Returns: nil if the link was already used, has expired, or never existed.
   func redeem(link secret: String) async throws(StatusError) -> Grant? {
     guard let found = try await read(.link, secret), let grant = try await checked(found.grant) else { return nil }
     return try await delete(found.record) ? grant : nil
@@ -91,13 +91,13 @@ struct WebSessions: Sendable {
     return (secret, try await write(grant, .session, secret.text, for: Limits.session))
   }
 
-  /// - Returns: nil where it has ended, or its token has.
+  /// - Returns: nil if the session or its token has expired.
   func session(_ secret: Secret) async throws(StatusError) -> (user: UserInfo, end: Timestamp)? {
     var hasRenewed = false
     while let found = try await read(.session, secret.text) {
       let renewal = found.grant.renewal
       if let renewal, renewal.due <= now(), !hasRenewed, let provider = provider.current {
-        // A task of its own: a browser that hangs up must not cost the new refresh token.
+        // Renew in a separate task, so that the new refresh token isn't lost if the browser disconnects.
         hasRenewed = try await Task { await renew(found, renewal, secret, at: provider) }.value.get()
       } else if let grant = try await checked(found.grant) {
         return (grant.user, found.end)
@@ -109,9 +109,10 @@ struct WebSessions: Sendable {
     return nil
   }
 
-  /// Where the provider refuses or is down, the session lasts as long as the token that it has.
+  /// Renews the session's ID token. If the provider refuses or is down, the session lasts until its current token
+  /// expires.
   ///
-  /// - Returns: false where another request was first.
+  /// - Returns: false if another request started the renewal first.
   private func renew(
     _ found: Entry, _ renewal: Renewal, _ secret: Secret, at provider: ProviderSignIn
   ) async -> Result<Bool, StatusError> {
@@ -145,7 +146,7 @@ struct WebSessions: Sendable {
 
   // MARK: Records
 
-  /// - Returns: when it ends.
+  /// - Returns: the record's expiry time.
   private func write(
     _ grant: Grant, _ purpose: Purpose, _ secret: String, for life: Duration
   ) async throws(StatusError) -> Timestamp {
@@ -203,7 +204,8 @@ struct WebSessions: Sendable {
     return (grant, end, record)
   }
 
-  /// Asks one member first: the page is to show a store that has lost its quorum. It may lack a new record.
+  /// Tries a serializable read first, so that the page can show a store that has lost its quorum. That read may miss a
+  /// new record, so a miss falls back to a linearizable read.
   private func record(at key: [UInt8]) async throws(StatusError) -> StoreRecord? {
     try await storing { () throws(StoreError) -> StoreRecord? in
       var query = StoreQuery(.key(key))
@@ -213,7 +215,7 @@ struct WebSessions: Sendable {
     }
   }
 
-  /// - Returns: false where somebody else was first.
+  /// - Returns: false if another request changed or deleted the record first.
   private func delete(_ record: StoreRecord) async throws(StatusError) -> Bool {
     let swap = StoreSwap(key: record.key, expected: record.modRevision, change: .delete)
     let outcome = try await storing { () throws(StoreError) in try await store.swap(swap) }

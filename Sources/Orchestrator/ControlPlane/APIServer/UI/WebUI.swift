@@ -2,7 +2,7 @@ import HTTPServer
 import HostEnvironment
 import KubeAPI
 
-/// The door for browsers: everything below `/ui/`. It stands before the router, and turns a session into a user.
+/// The entry point for browsers: everything below `/ui/`. It runs before the router, and resolves a session to a user.
 ///
 /// | path | what |
 /// |---|---|
@@ -25,11 +25,11 @@ struct WebUI: Sendable {
   enum Limits {
     /// How long a stream may outlive its session.
     static let streamCheck: Duration = .seconds(3)
-    /// A request to sign in, which anybody may send. Its token goes into the store.
+    /// Maximum size of a sign-in request, which anybody may send. Its token is written to the store.
     static let signInBytes = 16 << 10
   }
 
-  /// Who sends a request that has come through this door; nil for somebody who was not recognized.
+  /// The sender of a request that came through the web UI; `user` is nil if the sender was not authenticated.
   struct Sender: Sendable {
     let user: UserInfo?
   }
@@ -56,7 +56,7 @@ struct WebUI: Sendable {
   private func answer(_ browser: BrowserRequest) async throws(StatusError) -> HTTPResponse {
     let request = browser.request
     let isSession = request.target.path == "/ui/session"
-    // `martlet ui` and kubectl show what they always show.
+    // `martlet ui` and kubectl have no session, and authenticate with their usual credentials.
     guard isSession || browser.key != nil else { return await router(request) }
     guard browser.isFromOwnOrigin else {
       throw StatusError(code: 403, reason: .forbidden, message: "sessions are valid only for same-origin requests")
@@ -87,7 +87,7 @@ struct WebUI: Sendable {
     }
   }
 
-  /// Goes through the router, without its body, so that the audit log has it.
+  /// The request also goes through the router, without its body, so that the audit log records the sign-in.
   private func signIn(_ browser: BrowserRequest) async throws(StatusError) -> HTTPResponse {
     guard browser.request.body.count <= Limits.signInBytes else { throw .tooLarge("limit is \(Limits.signInBytes)") }
     let body = (try? Value(json: browser.request.body)) ?? .null
@@ -154,8 +154,9 @@ struct WebUI: Sendable {
 
   // MARK: Other people's pages
 
-  /// What pods, nodes and aggregated servers answer is a stream. `kubectl proxy` serves it from an origin of its
-  /// own, and is known by its token, or by its certificate and `X-Forwarded-For`.
+  /// Sandboxes pages from pods, nodes and aggregated servers, whose responses are streams. `kubectl proxy` is exempt,
+  /// as it serves them from its own origin. It is recognized by its token, or by its certificate plus
+  /// `X-Forwarded-For`.
   private static func confined(_ response: HTTPResponse, for request: HTTPRequest) -> HTTPResponse {
     guard case .stream = response.body, request.fields.contains("Sec-Fetch-Dest") else { return response }
     let hasToken = request.fields["Authorization"]?.lowercased().hasPrefix("bearer ") == true

@@ -2,15 +2,18 @@ import EtcdTransport
 import KubeAPI
 import Primitives
 
-/// Decides whether all of a cluster's machines can serve a version. A machine that has not said so can't.
+/// Decides whether all of a cluster's machines can serve a version. A machine that has not reported support is assumed
+/// to lack it.
 struct ClusterBuilds {
   /// What each running API server has reported with its lease (``report(of:)``), by its address.
   var servers: [String: Value]
-  /// As in `StoreSurvey`. Each stands for a control-plane machine, also one that is down. Empty for an external store.
+  /// The store's members, as `StoreSurvey` reports them. Each stands for a control-plane machine, even one that is
+  /// down. Empty for an external store.
   var members: [Value]
   var nodes: [NodeView]
 
-  /// An earlier build overwrites the lease, so a report never outlives its build.
+  /// The report stored in this server's lease. After a downgrade the older build overwrites the lease, so a report
+  /// never outlives the build that wrote it.
   static func report(of configuration: KubeAPIServer.Configuration) -> Value {
     var report: Value = ["newestVersion": Value(KubernetesVersion.newest.description)]
     report["emulatedVersion"] = Value(configuration.emulatedVersion?.description)
@@ -30,7 +33,7 @@ struct ClusterBuilds {
     }
     let reported: [String] = servers.values.compactMap { $0["storeMember"].string }
     for member in members {
-      // Not the client URLs: the founder advertises its loopback until it restarts.
+      // Use the peer URLs: the cluster's first member advertises a loopback client URL until it restarts.
       let urls: [String] = member["peerURLs"].strings
       // The members of a cluster of one machine are on its loopback.
       let isLocal: Bool = urls.contains { StoreClient.Endpoint($0).flatMap { IPAddress($0.host) }?.isLoopback == true }

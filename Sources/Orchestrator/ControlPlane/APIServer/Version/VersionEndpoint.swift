@@ -3,7 +3,8 @@ import HTTPServer
 import KubeAPI
 import Primitives
 
-/// Serves `martlet version`. GET says what keeps the cluster from the newest version, and POST `?to=1.36` raises it.
+/// Serves `martlet version`. GET lists the obstacles to the newest version, and POST `?to=1.36` raises the cluster's
+/// version.
 public struct VersionEndpoint: Sendable {
   public static let path: String = "/martlet/version"
   /// Obstacles in one answer.
@@ -13,7 +14,7 @@ public struct VersionEndpoint: Sendable {
   let reader: ObjectReader
   /// Nil where the store's members are no control-plane machines.
   let survey: StoreSurvey?
-  /// This server's address and report. On the loopback it has no lease.
+  /// This server's report, by its address. A server on the loopback has no lease to report in.
   let own: [String: Value]
 
   func answer(_ request: HTTPRequest) async throws(StatusError) -> HTTPResponse {

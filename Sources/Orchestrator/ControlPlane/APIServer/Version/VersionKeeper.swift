@@ -23,11 +23,11 @@ struct VersionSetting: ClusterSetting {
   }
 }
 
-/// Makes a server serve the cluster's version, also when it rises while the server runs.
+/// Makes a server serve the cluster's version, even when that version is raised while the server runs.
 ///
-/// A store without the record is a new cluster if it has no namespaces, and else one from before the record. So the
-/// record is written before the first namespace. A server that can't serve the cluster's version stops: at a lower one
-/// it would drop fields that the others accept.
+/// A store without the record is a new cluster if it has no namespaces, and otherwise a cluster that predates the
+/// record. So the record is written before the first namespace. A server that can't serve the cluster's version stops:
+/// at a lower one it would drop fields that the others accept.
 final class VersionKeeper: Sendable {
   private static let retryInterval: Duration = .milliseconds(200)
 
@@ -66,7 +66,7 @@ final class VersionKeeper: Sendable {
   func follow(from first: KubernetesVersion, onRise: () async -> Void) async throws {
     var known: KubernetesVersion = first
     while !Task.isCancelled {
-      // The watch cache reports a store that fails.
+      // Store errors are ignored here, because the watch cache already reports them.
       if let (record, revision) = try? await store.get(setting.key) {
         if let record { try serve(setting.decode(record.value)) }
         if known != current {

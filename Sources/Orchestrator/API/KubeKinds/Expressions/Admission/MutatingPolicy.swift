@@ -7,7 +7,7 @@ import KubeAPI
 /// `Object{spec: Object.spec{…}}`. It sees the object as the mutations before it left it, and so do the `variables`
 /// that it uses. Source: Kubernetes, "Mutating Admission Policy".
 public struct MutatingPolicy: Sendable {
-  /// What a mutation wants.
+  /// The change that a mutation evaluates to.
   public enum Change: Sendable, Equatable {
     case patch(Value)
     /// To be merged into the object by its schema.
@@ -29,11 +29,11 @@ public struct MutatingPolicy: Sendable {
   }
 
   public let name: String
-  /// What it is configured by; nil for nothing.
+  /// The kind of the policy's parameter objects; nil if it takes none.
   public let parameterKind: GroupVersionKind?
   /// A mutation that fails is left out.
   public let ignoresFailures: Bool
-  /// It is applied a second time where the object has changed.
+  /// Whether the policy is applied a second time if the object has changed.
   public let isReinvoked: Bool
   public let conditions: MatchConditions
   public let mutations: [Mutation]

@@ -1,9 +1,9 @@
 import CEL
 import KubeAPI
 
-/// The objects that mutations write down, and their way into JSON.
+/// The object literals in mutation expressions, and their conversion to JSON.
 ///
-/// A policy may be for many kinds, so `Object` and the types below it have any fields. Their names follow the fields:
+/// A policy may be for many kinds, so `Object` and the types below it accept any fields. Their names follow the fields:
 /// the value of `Object.spec`'s field `containers` is a list of `Object.spec.containers`.
 struct MutationLiterals {
   private enum Limits {
@@ -29,7 +29,7 @@ struct MutationLiterals {
 
   private var bytes = 0
 
-  /// - Parameter name: of the type that an object has in this place; nil where that can't be told.
+  /// - Parameter name: the name of the type that an object must have at this position; nil if it is unknown.
   mutating func value(of datum: Datum, expecting name: String?, depth: Int = 0) throws(MutatingPolicy.Failure) -> Value
   {
     try count(datum.string?.utf8.count ?? 0)
