@@ -39,7 +39,7 @@ def report(server: api_servers.Endpoint, name: str) -> None:
 
 
 def delete(server: api_servers.Endpoint, name: str) -> None:
-    """By its controller, and then by its kubelet."""
+    """Deletes a pod in two requests: gracefully as its controller does, then at once as its kubelet does."""
     send(server, "DELETE", f"{PODS}/{name}", {})
     send(server, "DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0})
 

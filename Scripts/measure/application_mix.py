@@ -1,27 +1,24 @@
 """The steps of bench-applications. Each does work in proportion to the number of nodes, and keeps what earlier steps made."""
 
+import functools
 import http.client
 import json
 import pathlib
 import ssl
+import sys
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "Tests/EndToEnd"))
+from testkit.polling import wait_until
 
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 GROUPS = {"deployments": "apps", "statefulsets": "apps", "daemonsets": "apps", "jobs": "batch", "poddisruptionbudgets": "policy",
           "storageclasses": "storage.k8s.io", "priorityclasses": "scheduling.k8s.io",
           **dict.fromkeys(["deviceclasses", "resourceslices", "resourceclaimtemplates"], "resource.k8s.io")}
-TIMEOUT_SECONDS = 600
 Object = dict[str, Any]
-
-
-def wait(what: str, condition: Callable[[], Any], pause: float) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timed out waiting for {what}")
-        time.sleep(pause)
+wait = functools.partial(wait_until, seconds=600, error=SystemExit)
 
 
 def labels(name: str) -> Object:
@@ -34,13 +31,13 @@ def template(name: str, cpu: str = "10m", **spec: Any) -> Object:
 
 
 class ApplicationMix:
-    def __init__(self, nodes: int, port: int, pki: pathlib.Path, settle: Callable[[], None]) -> None:
+    def __init__(self, nodes: int, port: int, pki: pathlib.Path, settle: Callable[[], object]) -> None:
         """`settle` returns once the control plane is idle."""
         self.nodes, self.settle = nodes, settle
         self.connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=ssl.create_default_context(cafile=pki / "ca.crt"))
         self.token = (pki / "admin.token").read_text().strip()
         self.namespace = "default"
-        # Of pods that fit, while others wait and preempt.
+        # The time until each small probe pod is bound, while other pods wait and preempt.
         self.binding_seconds: list[float] = []
 
     def request(self, method: str, plural: str, rest: str = "", body: Object | None = None, namespace: str | None = None) -> Object:
@@ -61,7 +58,7 @@ class ApplicationMix:
     def enter(self, namespace: str) -> None:
         self.create("namespaces", namespace, "")
         self.namespace = namespace
-        wait("the service account", lambda: self.request("GET", "serviceaccounts")["items"], 0.02)
+        wait("the service account", lambda: self.request("GET", "serviceaccounts")["items"], interval=0.02)
 
     def workload(self, plural: str, pod: Object, **spec: Any) -> None:
         own = pod["metadata"]["labels"]
@@ -72,7 +69,7 @@ class ApplicationMix:
         self.create("poddisruptionbudgets", name, spec={"selector": {"matchLabels": labels(name)}, "maxUnavailable": 1})
 
     def pods(self, count: int, selector: str = "spec.nodeName!=") -> list[str]:
-        """Waits until the namespace has so many. Lists cost CPU time, so it lists only while the control plane is idle."""
+        """Waits until `count` pods match, and returns their names. Lists cost CPU time, so each waits for an idle control plane."""
         names: list[str] = []
 
         def are_there() -> bool:
@@ -81,7 +78,7 @@ class ApplicationMix:
             names[:] = [pod["metadata"]["name"] for pod in self.request("GET", "pods", f"?fieldSelector={selector}")["items"]]
             return len(names) == count
 
-        wait(f"{count} pods in {self.namespace}", are_there, 0)
+        wait(f"{count} pods in {self.namespace}", are_there, interval=0)
         return names
 
     def report(self, pods: list[str], phase: str = "Running") -> None:
@@ -135,7 +132,7 @@ class ApplicationMix:
         self.create("jobs", "task", spec={"completions": self.nodes, "parallelism": self.nodes, "completionMode": "Indexed",
                                           "template": template("task", restartPolicy="Never")})
         self.report(self.pods(self.nodes), "Succeeded")
-        wait("the Job's end", lambda: self.request("GET", "jobs", "/task")["status"].get("completionTime"), 0.5)
+        wait("the Job's end", lambda: self.request("GET", "jobs", "/task")["status"].get("completionTime"), interval=0.5)
         yield "an indexed Job of N pods"
 
     def volumes(self) -> Iterator[str]:
@@ -168,7 +165,7 @@ class ApplicationMix:
         self.create("priorityclasses", "urgent", "", value=1000)
         self.enter("quota")
         self.create("resourcequotas", "quota", spec={"hard": {"pods": "100k", "requests.cpu": "100k"}})
-        wait("the quota's first count", lambda: self.request("GET", "resourcequotas", "/quota").get("status", {}).get("used"), 0.1)
+        wait("the quota's first count", lambda: self.request("GET", "resourcequotas", "/quota").get("status", {}).get("used"), interval=0.1)
         self.workload("deployments", template("small"), replicas=self.nodes)
         small = self.pods(self.nodes)
         yield "N pods under a quota"
@@ -193,5 +190,5 @@ class ApplicationMix:
         time.sleep(0.05)
         began = time.monotonic()
         self.create("pods", name, "default", **template("probe"))
-        wait("a binding", lambda: self.request("GET", "pods", f"/{name}", namespace="default")["spec"].get("nodeName"), 0.01)
+        wait("a binding", lambda: self.request("GET", "pods", f"/{name}", namespace="default")["spec"].get("nodeName"), interval=0.01)
         self.binding_seconds.append(time.monotonic() - began)

@@ -5,7 +5,7 @@ import pathlib
 import statistics
 from typing import Any
 
-# For each column and round, the figures by their rows.
+# Maps a column's title to its rounds. A round maps a row's title to its figure.
 Columns = dict[str, list[dict[str, float]]]
 
 

@@ -2,21 +2,24 @@
 
 import base64
 import contextlib
+import functools
 import http.client
 import json
 import os
 import pathlib
-import socket
 import ssl
 import subprocess
 import sys
 import tempfile
-import time
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "Tests/EndToEnd"))
+from testkit import polling
+from testkit.paths import ROOT
+from testkit.processes import free_port
+from testkit.store import member_flags
+
 KUBERNETES = ROOT / ".cache/peers/kubernetes-1.34/bin"
 JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
-GIVEN_PORTS: set[int] = set()
 # A typical pod's container, and the status that its kubelet reports.
 CONTAINER = {"name": "web", "image": "registry.example/web:1.0", "ports": [{"containerPort": 8080}],
              "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}}}
@@ -26,26 +29,7 @@ RUNNING = {"phase": "Running", "hostIP": "192.0.2.1", "podIP": "10.0.0.1", "podI
                           for kind in ("Initialized", "Ready", "ContainersReady", "PodScheduled")],
            "containerStatuses": [{"name": "web", "image": CONTAINER["image"], "imageID": "sha256:0", "ready": True,
                                   "containerID": "none://ID", "restartCount": 0, "state": {"running": {"startedAt": START}}}]}
-
-
-def free_port():
-    """Never the same one twice: its server may not have bound it yet."""
-    while True:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            if (port := probe.getsockname()[1]) not in GIVEN_PORTS:
-                GIVEN_PORTS.add(port)
-                return port
-
-
-def wait_until(what, condition, seconds=120):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if condition():
-                return
-        time.sleep(0.1)
-    sys.exit(f"never happened: {what}")
+wait_until = functools.partial(polling.wait_until, tolerate=(OSError, http.client.HTTPException), interval=0.1, error=SystemExit)
 
 
 class Endpoint:
@@ -90,9 +74,7 @@ class Servers(contextlib.ExitStack):
         port, peer = free_port(), f"http://127.0.0.1:{free_port()}"
         self.url = f"http://127.0.0.1:{port}"
         self.store = Endpoint(self.start(
-            self.martlet, "store", "--data-dir=store", f"--listen-client-urls={self.url}",
-            f"--advertise-client-urls={self.url}", f"--listen-peer-urls={peer}",
-            f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"), port, secure=False)
+            self.martlet, "store", *member_flags("default", "store", self.url, peer, f"default={peer}")), port, secure=False)
         wait_until("the store answers", lambda: self.store.call("GET", "/health")[0] == 200)
         return self
 

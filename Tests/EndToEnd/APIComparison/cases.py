@@ -1,4 +1,4 @@
-"""Requests about built-in kinds. No answer may depend on timing: wait for what a server learns from its caches."""
+"""Requests about built-in kinds. No response may depend on timing, so a case must wait until the server's caches are current."""
 
 import copy
 import datetime
@@ -25,7 +25,7 @@ def sample(collection, **spec):
 
 
 def variants(value):
-    """(what was changed, a copy with that change) for each field."""
+    """Yields copies of `value` with one field changed, each as (description of the change, copy)."""
     if isinstance(value, dict):
         for key, member in value.items():
             yield f".{key} left out", {name: other for name, other in value.items() if name != key}

@@ -2,7 +2,7 @@
 
     compare.py MARTLET
 
-Fails on a difference that is of no kind in Docs/Reference/APIFields.md, and on a kind there that no longer occurs.
+Fails on a kind of difference that Docs/Reference/APIFields.md doesn't list, and on a listed kind that no longer occurs.
 """
 
 import collections
@@ -12,13 +12,14 @@ import pathlib
 import re
 import sys
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
-sys.path.insert(0, str(ROOT / "Scripts/prepare"))
-import api_servers  # noqa: E402
-import cases  # noqa: E402
-import custom_cases  # noqa: E402
-import differences  # noqa: E402
-from session import Session  # noqa: E402
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "Scripts/prepare"))
+import api_servers
+import cases
+import custom_cases
+import differences
+from session import Session
+from testkit.paths import ROOT
 
 
 def answers(is_real):
@@ -26,7 +27,7 @@ def answers(is_real):
         server = servers.real("--authorization-mode=Node,RBAC") if is_real else servers.ours()
         session = Session(server.port)
         cases.prepare(session)
-        # kube-apiserver delays the creates of a CRD's first five seconds, so the other cases run in between.
+        # kube-apiserver delays creates during a CRD's first five seconds, so create the CRDs before the other cases run.
         custom_cases.prepare(session, servers)
         for section in cases.SECTIONS + custom_cases.SECTIONS:
             section(session)

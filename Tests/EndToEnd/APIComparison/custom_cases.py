@@ -41,7 +41,7 @@ def definition(kind, *versions, **more):
 
 
 class Converter(http.server.BaseHTTPRequestHandler):
-    """A Socket has an `address` in v1, and a `host` and a `port` in v2."""
+    """The conversion webhook of the custom resource Socket, which has an `address` in v1, and a `host` and a `port` in v2."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -125,7 +125,7 @@ def converted_selectors(session):
 
     watches = []
     for path in selections:
-        # An informer lists first, and watches from there.
+        # An informer lists first, and watches from the list's resource version.
         start = session.ask("GET", path + "&resourceVersion=0&limit=500")["metadata"]["resourceVersion"]
         watches += [(path, session.watch(path)), (path, session.watch(f"{path}&resourceVersion={start}"))]
     create("first", host="a", port="80")

@@ -1,14 +1,14 @@
-"""Finds the differences between two answers, and gives each its kind in Docs/Reference/APIFields.md."""
+"""Finds the differences between two responses, and classifies each by the kinds that Docs/Reference/APIFields.md lists."""
 
 import re
 
 ABSENT, UNKNOWN = "(absent)", "unknown"
-# What each server picks for itself. Only its presence is compared.
+# Fields whose values each server chooses. Only their presence is compared.
 PICKED = {"uid", "resourceVersion", "continue", "token", "nodePort", "healthCheckNodePort"}
 PICKED_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=kube-api-access-)\w+"
                          r"|\b10\.(9[6-9]|1[01]\d)\.\d+\.\d+")
 
-# A kind, and the paths that are of it. A path begins with the kind of the answer.
+# A kind of difference, and a pattern for the field paths that belong to it. A path begins with the response's `kind`.
 PATHS = [
     ("list items", r"\w+List\.items\.\d+\.(kind|apiVersion)"),
     ("early status", r"ValidatingAdmissionPolicy\.status\.(observedGeneration|typeChecking)"),
@@ -20,7 +20,7 @@ PATHS = [
     ("managed fields", r"DaemonSet\.metadata\.managedFields\..*\.fieldsV1\.f:metadata"),
     ("managed fields", r"\w+\.metadata\.managedFields\..*\.f:(podIPs|serviceName|podFailurePolicy\.(\.|f:rules))"),
 ]
-# Kinds of which only these values are: the path, kube-apiserver's value, Martlet's.
+# Kinds of difference that cover only exact values: (path, kube-apiserver's value, Martlet's value).
 VALUES = [
     ("the server itself", ("PersistentVolumeClaim.spec.storageClassName", ABSENT, "local")),
     ("removed pods", ("Pod.events", 2, 1)),
@@ -33,10 +33,10 @@ def masked(value, key=""):
     if key in PICKED and value:
         return "*"
     if key == "managedFields":
-        # They are ordered by the second in which they were written.
+        # The entries' order depends on the second in which each was written, so compare them as a map.
         return {"/".join(entry.get(name, "") for name in ["manager", "operation", "subresource"]): masked(entry) for entry in value}
     if key == "cells":
-        return value[:-1]  # The last one is the age.
+        return value[:-1]  # The last cell is the age.
     if isinstance(value, dict):
         return {name: masked(member, name) for name, member in value.items()}
     if isinstance(value, list):
@@ -65,7 +65,7 @@ def kind_of(path, theirs, ours):
 
 
 def between_errors(theirs, ours):
-    """Programs read the reason, the object's name and the fields at fault."""
+    """Compares two error responses by what programs read: the reason, the object's name and the fields at fault."""
     def causes(status):
         # kube-apiserver confuses the name and the namespace of a webhook's Service.
         return sorted({(cause["field"].replace("service.namespace", "service.name"), cause.get("reason", ""))

@@ -13,7 +13,7 @@ JSON_PATCH, APPLY = "application/json-patch+json", "application/apply-patch+yaml
 
 
 def url(collection):
-    """`apps/v1/*/deployments` as a path; the star is the cases' namespace."""
+    """Returns the URL path of a collection such as `apps/v1/*/deployments`. The star stands for the cases' namespace."""
     return ("/api/" if collection.startswith("v1/") else "/apis/") + collection.replace("*", "namespaces/compared")
 
 
@@ -22,7 +22,7 @@ class Answer:
     status: int
     body: object
     warnings: list = dataclasses.field(default_factory=list)
-    # Where the answer is meant to differ: the kind of that difference, and Martlet's status.
+    # If the servers' statuses differ on purpose: the kind of that difference, and Martlet's status.
     differs: tuple = ()
 
 
@@ -35,7 +35,7 @@ class Session:
         return http.client.HTTPSConnection("127.0.0.1", self.port, context=ssl._create_unverified_context(), timeout=120)
 
     def send(self, method, path, body=None, content=api_servers.JSON, **headers):
-        """A body that is text is YAML, and goes as JSON. Bytes go as they are."""
+        """Sends a request. A `str` body is parsed as YAML and sent as JSON; `bytes` are sent unchanged."""
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(yaml.safe_load(body) if isinstance(body, str) else body).encode()
         headers = {"Authorization": "Bearer admin", "User-Agent": "compare", "Content-Type": content} | headers
@@ -56,7 +56,7 @@ class Session:
         api_servers.wait_until(f"{status} for {request}", lambda: self.send(*request).status == status)
 
     def watch(self, path):
-        """Opens a watch now; its events are read as they are asked for."""
+        """Opens a watch now, and returns an iterator that reads its events on demand."""
         connection = self.connect()
         connection.request("GET", path + "&watch=1", headers={"Authorization": "Bearer admin"})
         response = connection.getresponse()

@@ -1,4 +1,4 @@
-"""The flags of `martlet up` at an API server that got none of them, and signing in to the web UI there."""
+"""The access flags of `martlet up` also apply at an API server that was started without them. Also the web UI's sign-in there."""
 
 import concurrent.futures
 import json
@@ -10,7 +10,7 @@ from company import part, query_of
 from joserfc import jwk, jwt
 from sign_in_cases import OWN_PAGE, sign_in
 
-# The API server without flags.
+# The port of the API server that is started without access flags.
 PORT = 6444
 PAGE = f"https://127.0.0.1:{PORT}/ui/"
 
@@ -32,13 +32,13 @@ def flags(company):
 
 
 def press(page, text):
-    """For a button that leaves the page."""
+    """Clicks a button that navigates away from the page."""
     button = f"[...document.querySelectorAll('button')].find((button) => button.innerText.startsWith('{text}'))"
     page.until(f"((button) => button && setTimeout(() => button.click()))({button})")
 
 
 def attempt(cluster, company):
-    """Goes to the provider and back, as the page does."""
+    """Starts a sign-in at the OpenID provider as the page does, and returns the authorization code and the PKCE verifier."""
     begun = json.loads(cluster.send("POST", "/ui/provider", None, {**OWN_PAGE, "Martlet-Key": "none"}).body)
     return {
         "code": query_of(company.client.get(begun["url"]).headers["Location"])["code"],
@@ -71,7 +71,7 @@ def one_server_renews_an_expired_token(cluster, other, company, page):
     plain = company.issuers["plain"]
 
     def short_session():
-        # On a busy machine the token may expire on its way.
+        # On a busy machine the token may expire before the sign-in completes.
         return eventually("a session", lambda: getattr(sign_in(cluster, **attempt(cluster, company)), "own", None))
 
     plain.life = 2

@@ -40,11 +40,11 @@ class Issuer:
         self.url, self.is_up = url, True
         self.keys = {"rsa": rsa, **{name: jwk.ECKey.generate_key(curve) for name, curve in CURVES.items()}}
         self.codes, self.refresh_tokens, self.renewals = {}, set(), 0
-        # What the token of the next sign-in has besides, and how long it lasts.
+        # Claims that override those of the next sign-in's token, and that token's lifetime in seconds.
         self.changes, self.life = {}, 3600
 
     def token(self, alg="RS256", kid=None, key=None, **changes):
-        """A claim that is None is left out."""
+        """Returns a signed ID token. `changes` override its claims, and a claim that is None is left out."""
         claims = {"iss": self.url, "sub": "ann", "aud": "cluster", "exp": int(time.time()) + 3600, **changes}
         body = json.dumps({name: value for name, value in claims.items() if value is not None})
         kid = (alg if alg in CURVES else "rsa") if kid is None else kid
@@ -115,7 +115,7 @@ class Company:
         return f"https://127.0.0.1:{server.port}"
 
     def real_token(self, client, subject, **claims):
-        """Signs in at oidc-provider-mock."""
+        """Signs in at oidc-provider-mock, and returns the ID token."""
         self.client.put(f"{self.real}/users/{subject}", json=claims).raise_for_status()
         back = {"redirect_uri": self.url}
         query = {"client_id": client, "response_type": "code", "scope": "openid email", "nonce": secrets.token_hex()}
@@ -131,7 +131,7 @@ class Company:
         return self.write(name, {"apiVersion": "apiserver.config.k8s.io/v1", "kind": f"{kind}Configuration", **fields})
 
     def trust(self, url, prefix=""):
-        """An entry of `jwt`."""
+        """Returns an entry for the `jwt` list of an AuthenticationConfiguration, which trusts the issuer at `url`."""
         return {
             "issuer": {"url": url, "audiences": ["cluster"], "certificateAuthority": self.ca.read_text()},
             "claimMappings": {
@@ -183,7 +183,7 @@ def whose(spec):
 
 
 def may(spec):
-    """The name of the object, or else of the namespace, says what the webhook answers."""
+    """The authorization webhook's decision. The object's name, or else the namespace's, selects it."""
     about = spec.get("resourceAttributes", {})
     answers = {
         "allow": {"allowed": True, "reason": "on call"},

@@ -2,16 +2,16 @@
 
 import contextlib
 import ssl
-import subprocess
 
 import httpx
 from chromium import eventually
 from real_kubernetes import Kubernetes
+from testkit.processes import kill_process, start_process
 
 AUTHENTICATION = "/apis/authentication.k8s.io/v1"
 
 
-class Server:
+class APIClient:
     """A client of one API server."""
 
     def __init__(self, name, port, pki):
@@ -20,7 +20,7 @@ class Server:
         self.client = httpx.Client(base_url=f"https://127.0.0.1:{port}", verify=tls, trust_env=False, timeout=90)
 
     def send(self, path, body=None, token=None, **headers):
-        """The administrator's request, unless a token is given; an anonymous one, if that is empty."""
+        """Sends a GET, or a POST if there is a body. The default token is the administrator's; an empty one is anonymous."""
         if token != "":
             headers["Authorization"] = f"Bearer {token or self.admin}"
         return self.client.request("GET" if body is None else "POST", path, json=body, headers=headers)
@@ -33,7 +33,7 @@ class Server:
             return self.send("/readyz").is_success and self.send("/api/v1/namespaces/default").is_success
 
     def user(self, token):
-        """None for 401."""
+        """Returns the user that the token authenticates, or None for a 401."""
         answer = self.send(f"{AUTHENTICATION}/selfsubjectreviews", {}, token)
         return None if answer.status_code == 401 else answer.raise_for_status().json()["status"]["userInfo"]
 
@@ -48,7 +48,7 @@ class Server:
         return self.create(f"{accounts}/robot/token", {"spec": {"audiences": audiences}})["status"]["token"]
 
 
-class Servers(contextlib.ExitStack):
+class ComparedServers(contextlib.ExitStack):
     def __init__(self, martlet, folder, has_peer):
         super().__init__()
         self.martlet, self.folder, self.all = martlet, folder, []
@@ -57,17 +57,15 @@ class Servers(contextlib.ExitStack):
         self.kubernetes.prepare()
 
     def launch(self, name, *command):
-        with (self.folder / f"{name}.log").open("w") as log:
-            process = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
-        self.callback(process.wait)
-        self.callback(process.kill)
+        process = start_process(command, self.folder / f"{name}.log", cwd=self.folder)
+        self.callback(kill_process, process)
         return process
 
     def log(self, name="martlet"):
         return (self.folder / f"{name}.log").read_text()
 
     def start(self, flags):
-        """`flags` gives them for a server's name. The stores keep their data from one start to the next."""
+        """Restarts the servers, each with `flags(name)`. The stores keep their data from one start to the next."""
         self.close()
         self.all = []
         for index, name in enumerate(self.names):
@@ -80,15 +78,15 @@ class Servers(contextlib.ExitStack):
             del command[mode : mode + 2]
             if name == "martlet":
                 command[:1] = [self.martlet, "apiserver", "--emulated-version=1.34"]
-            self.all.append(self.ready(self.launch(name, *command), Server(name, port, self.kubernetes.pki)))
+            self.all.append(self.ready(self.launch(name, *command), APIClient(name, port, self.kubernetes.pki)))
 
     def ready(self, process, server):
-        eventually(f"{server.name} is ready", lambda: process.poll() is not None or server.is_ready(), 300)
+        eventually(f"{server.name} is ready", lambda: process.poll() is not None or server.is_ready(), seconds=300)
         assert process.poll() is None, self.log(server.name)[-2000:]
         return server
 
     def same(self, question):
-        """The answer on which all servers agree."""
+        """Calls `question` with each server, asserts that the results are equal, and returns the result."""
         answers = [question(server) for server in self.all]
         assert answers[0] == answers[-1], answers
         return answers[0]
@@ -106,6 +104,6 @@ class Servers(contextlib.ExitStack):
         assert self.status(path, {"metadata": {"name": name}, **fields}) == 201
 
     def refuse(self, token, reason):
-        """All refuse the token, and Martlet says why."""
+        """Asserts that all servers refuse the token, and that Martlet's TokenReview gives `reason`."""
         assert self.user(token) is None, reason
         assert reason in (error := self.all[0].review(token)["error"]), (reason, error)

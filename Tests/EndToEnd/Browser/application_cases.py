@@ -1,4 +1,4 @@
-"""A person creates an application in the page, looks at its parts, and finds out why it can't be reached. In order."""
+"""A user creates an application in the page, inspects it, and finds out why it can't be reached. The cases run in order."""
 
 import json
 import pathlib
@@ -11,7 +11,7 @@ POSTS = "/apis/blog.test/v1/namespaces/blog/posts"
 
 
 def pods(cluster, selector):
-    """Their names, the oldest first."""
+    """Returns the names of the selected pods, the oldest first."""
     found = [each["metadata"] for each in cluster.call("GET", f"{CORE}/pods?labelSelector={selector}")["items"]]
     return [each["name"] for each in sorted(found, key=lambda each: each["creationTimestamp"])]
 
@@ -29,7 +29,7 @@ def explain(cluster, *arguments, kubeconfig=None):
 
 
 def see_verdict(page, *texts):
-    # As when the tab is shown again: the page asks now, not at its next turn.
+    # This event makes the page refresh now, instead of at its next poll.
     page.run("document.dispatchEvent(new Event('visibilitychange'))")
     page.see(*texts, within="main .note")
 

@@ -1,14 +1,18 @@
 """Debian's Chromium, headless, driven through the DevTools pipe: real clicks, real keys, screenshots."""
 
 import base64
+import functools
 import json
 import os
 import pathlib
 import select
 import signal
 import subprocess
+import sys
 import tempfile
-import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
 
 FLAGS = """--headless --no-sandbox --no-zygote --disable-gpu --in-process-gpu --disable-dev-shm-usage --no-first-run
     --remote-debugging-pipe --disable-background-networking --disable-component-update --disable-sync
@@ -26,15 +30,7 @@ LOCATE = """((selector, text) => {
   const point = box && { x: box.x + box.width / 2, y: box.y + box.height / 2 };
   return point && found.contains(document.elementFromPoint(point.x, point.y)) && point;
 })"""
-
-
-def eventually(what, condition, seconds=90):
-    end, last = time.monotonic() + seconds, None
-    while time.monotonic() < end:
-        if last := condition():
-            return last
-        time.sleep(0.05)
-    raise AssertionError(f"not within {seconds} s: {what} ({last!r})")
+eventually = functools.partial(wait_until, seconds=90, interval=0.05)
 
 
 class Chromium:

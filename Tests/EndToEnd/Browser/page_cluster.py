@@ -8,22 +8,13 @@ import pathlib
 import re
 import ssl
 import subprocess
-import sys
 import tempfile
 
 from chromium import eventually
+from testkit.paths import ROOT
+from testkit.processes import start_process
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
-
-
-def enter_own_network():
-    """Starts the running script again, in a new network namespace."""
-    if not os.environ.get("MARTLET_OWN_NETWORK"):
-        os.execvpe(
-            "unshare", ["unshare", "--net", sys.executable, *sys.argv], {**os.environ, "MARTLET_OWN_NETWORK": "1"}
-        )
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
 def container(name, script, cpu="10m", memory="16Mi"):
@@ -39,7 +30,7 @@ def container(name, script, cpu="10m", memory="16Mi"):
     }
 
 
-class Cluster:
+class PageCluster:
     def __init__(self, martlet, *flags):
         self.martlet, self.flags = str(martlet), [str(flag) for flag in flags]
         if "--no-node" not in flags:
@@ -51,17 +42,10 @@ class Cluster:
     def __enter__(self):
         output = self.folder / "up.txt"
         environment = {name: value for name, value in os.environ.items() if name != "JOURNAL_STREAM"}
-        with output.open("w") as file:
-            self.up = subprocess.Popen(
-                [self.martlet, "up", "--data-dir", self.data, *self.flags],
-                cwd=self.folder,
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=file,
-                stderr=file,
-            )
+        command = [self.martlet, "up", "--data-dir", self.data, *self.flags]
+        self.up = start_process(command, output, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL)
         try:
-            eventually("the cluster is ready", lambda: "Logs are in" in output.read_text() or self.up.poll(), 180)
+            eventually("the cluster is ready", lambda: "Logs are in" in output.read_text() or self.up.poll(), seconds=180)
             assert self.up.poll() is None, output.read_text()
             self.greeting_link = re.search(r"https://\S+#link=\S+", output.read_text())[0]
         except BaseException:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the web page in Chromium, and its sign-in by plain HTTP, against a real cluster. Needs root.
 
-Tests/Commands/Browser/run.py .build/debug/martlet
+Tests/EndToEnd/Browser/run.py .build/release/martlet
 
 With SCREENSHOTS=FOLDER it saves pictures of the views there.
 """
@@ -17,7 +17,8 @@ import application_cases  # noqa: E402
 import page_cases  # noqa: E402
 import sign_in_cases  # noqa: E402
 from chromium import Chromium  # noqa: E402
-from page_cluster import Cluster, enter_own_network  # noqa: E402
+from page_cluster import PageCluster  # noqa: E402
+from testkit.processes import enter_own_network  # noqa: E402
 
 AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",
@@ -35,7 +36,7 @@ def run_cases(cases, *arguments):
 
 def main():
     enter_own_network()
-    cluster = Cluster(
+    cluster = PageCluster(
         pathlib.Path(sys.argv[1]).resolve(),
         "--api-port",
         "6443,6444",

@@ -8,7 +8,6 @@ import os
 import pathlib
 import signal
 import ssl
-import subprocess
 import sys
 import threading
 import time
@@ -16,7 +15,10 @@ import urllib.error
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent.parent.parent / "Scripts/prepare"))
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 import real_kubernetes
+from testkit.polling import Failure, wait_until
+from testkit.processes import start_process
 
 victim, folder, endpoints = int(sys.argv[1]), pathlib.Path(sys.argv[2]), sys.argv[3:]
 plane = real_kubernetes.Kubernetes(folder, 6443)
@@ -27,8 +29,7 @@ core, apps = "/api/v1", "/apis/apps/v1"
 
 
 def launch(name, command):
-    with open(folder / f"{name}.log", "a") as log:
-        return subprocess.Popen(command, stdout=log, stderr=log)
+    return start_process(command, folder / f"{name}.log", append=True)
 
 
 def start_api_server():
@@ -57,15 +58,10 @@ def claim(text, is_true):
 
 
 def eventually(condition, seconds=60):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        try:
-            if condition():
-                return True
-        except (OSError, KeyError, ValueError):
-            pass
-        time.sleep(0.1)
-    return False
+    try:
+        return bool(wait_until("a claim", condition, seconds, (OSError, KeyError, ValueError), interval=0.1))
+    except Failure:
+        return False
 
 
 def is_ready():

@@ -18,6 +18,9 @@ import urllib.request
 
 import psycopg2
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
+
 victim, endpoints = int(sys.argv[1]), sys.argv[2:]
 postgres = sorted(glob.glob("/usr/lib/postgresql/*/bin"))[-1]
 user = pwd.getpwnam("postgres")
@@ -96,19 +99,19 @@ class Node:
 
 
 def wait(what, condition, seconds=90):
+    def holds():
+        assert all(node.lives() for node in nodes)
+        return condition()
+
     begin = time.monotonic()
-    while time.monotonic() - begin < seconds and all(node.lives() for node in nodes):
-        try:
-            if condition():
-                print(f"{what}: yes", flush=True)
-                print(f"  after {time.monotonic() - begin:.1f} s", file=sys.stderr)
-                return
-        except psycopg2.Error:
-            pass
-        time.sleep(0.2)
-    for node in nodes:
-        print(f"--- {node.name}", *open(folder / f"{node.name}.log").readlines()[-15:], sep="", file=sys.stderr)
-    raise SystemExit(f"{what}: no")
+    try:
+        wait_until(what, holds, seconds, (psycopg2.Error,))
+    except AssertionError:
+        for node in nodes:
+            print(f"--- {node.name}", *open(folder / f"{node.name}.log").readlines()[-15:], sep="", file=sys.stderr)
+        raise SystemExit(f"{what}: no")
+    print(f"{what}: yes", flush=True)
+    print(f"  after {time.monotonic() - begin:.1f} s", file=sys.stderr)
 
 
 def is_primary(node):

@@ -20,8 +20,13 @@ import urllib.request
 import venv
 import xml.etree.ElementTree
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.paths import ROOT as root
+from testkit.polling import wait_until
+from testkit.processes import start_process
+from testkit.store import member_flags
+
 here = pathlib.Path(__file__).resolve().parent
-root = here.parent.parent.parent
 cache = root / ".cache" / "foreign"
 etcdctl = root / ".cache" / "peers" / "etcdctl"
 servers = {"etcd": [str(root / ".cache/peers/etcd")], "martlet": [os.environ.get("MARTLET", str(root / ".build/release/martlet")), "store"]}
@@ -101,12 +106,7 @@ class PythonSuite:
 
 
 def start(command, work, name, client, peer, cluster, *flags):
-    with open(work / f"{name}.log", "w") as log:
-        return subprocess.Popen(
-            [*command, "--name", name, "--data-dir", str(work / f"{name}.data"),
-             "--listen-client-urls", client, "--advertise-client-urls", client,
-             "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", cluster, *flags],
-            stdout=log, stderr=log)
+    return start_process([*command, *member_flags(name, work / f"{name}.data", client, peer, cluster), *flags], work / f"{name}.log")
 
 
 def three_members(command, work):
@@ -122,15 +122,11 @@ def three_members(command, work):
 
 
 def wait_until_healthy(port):
-    for _ in range(300):
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=2) as answer:
-                if json.load(answer)["health"] == "true":
-                    return
-        except OSError:
-            pass
-        time.sleep(0.1)
-    raise SystemExit(f"nothing healthy at port {port}")
+    def is_healthy():
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=2) as answer:
+            return json.load(answer)["health"] == "true"
+
+    wait_until(f"port {port} is healthy", is_healthy, 30, (OSError,), interval=0.1, error=SystemExit)
 
 
 def three_servers(command, work):

@@ -13,7 +13,7 @@ import time
 from wire import *
 
 
-class Member:
+class Target:
     """The side that is attacked, as an attack sees it."""
 
     def __init__(self, port, tls_port, size, ended, stopping):

@@ -25,9 +25,12 @@ import sys
 import tempfile
 import threading
 import time
-import urllib.request
 
-from attacks import ATTACKS, Member
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from attacks import ATTACKS, Target
+from testkit.polling import wait_until
+from testkit.processes import free_port
+from testkit.store import call_gateway, member_flags
 
 # Milliseconds. Below it, twice a p99 is less than the noise of a machine that does other things too.
 LEAST_P99 = 4.0
@@ -43,37 +46,31 @@ def allow_files():
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
 class Store:
     """A member of one, with a port in the clear and one under TLS."""
 
     def __init__(self, program, folder):
-        self.port, self.tls_port, peer = free_port(), free_port(), free_port()
+        self.port, self.tls_port, peer = free_port(), free_port(), f"http://127.0.0.1:{free_port()}"
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
              "-subj", "/CN=store", "-keyout", f"{folder}/key", "-out", f"{folder}/crt"], check=True, capture_output=True)
         self.log = f"{folder}/log"
         urls = f"http://127.0.0.1:{self.port},https://127.0.0.1:{self.tls_port}"
         self.process = subprocess.Popen(
-            [program, "store", "--name", "a", "--data-dir", f"{folder}/data", "--listen-client-urls", urls,
-             "--advertise-client-urls", urls, "--listen-peer-urls", f"http://127.0.0.1:{peer}",
-             "--initial-advertise-peer-urls", f"http://127.0.0.1:{peer}", "--initial-cluster",
-             f"a=http://127.0.0.1:{peer}", "--cert-file", f"{folder}/crt", "--key-file", f"{folder}/key"],
+            [program, "store", *member_flags("a", f"{folder}/data", urls, peer, f"a={peer}"),
+             "--cert-file", f"{folder}/crt", "--key-file", f"{folder}/key"],
             stderr=open(self.log, "w"), stdout=subprocess.DEVNULL)
-        deadline = time.time() + 20
-        while True:
-            try:
-                socket.create_connection(("127.0.0.1", self.port), 1).close()
-                return
-            except OSError:
-                if time.time() > deadline or self.process.poll() is not None:
-                    sys.exit("the member did not start:\n" + pathlib.Path(self.log).read_text())
-                time.sleep(0.1)
+
+        def failure():
+            return "the member did not start:\n" + pathlib.Path(self.log).read_text()
+
+        def is_listening():
+            if not self.is_alive:
+                sys.exit(failure())
+            socket.create_connection(("127.0.0.1", self.port), 1).close()
+            return True
+
+        wait_until(failure, is_listening, 20, (OSError,), interval=0.1, error=SystemExit)
 
     @property
     def is_alive(self):
@@ -101,9 +98,7 @@ class Store:
         self.ask("compaction", {"revision": revision, "physical": True})
 
     def ask(self, call, body):
-        url = f"http://127.0.0.1:{self.port}/v3/kv/{call}"
-        with urllib.request.urlopen(url, json.dumps(body).encode(), timeout=60) as answer:
-            return json.load(answer)
+        return call_gateway(f"127.0.0.1:{self.port}", f"kv/{call}", body, 60)
 
 
 class Drive:
@@ -153,7 +148,7 @@ def attack(name, size, store, ended, stopping, ready):
     allow_files()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     ready.set()
-    ATTACKS[name][0](Member(store[0], store[1], size, ended, stopping))
+    ATTACKS[name][0](Target(store[0], store[1], size, ended, stopping))
 
 
 def main():

@@ -134,7 +134,7 @@ class Host:
         return sorted(json.loads(answer.output)["members"], key=lambda member: member["ID"])
 
 
-class Cluster:
+class MachineCluster:
     """The machines of one cluster. All run as the systemd unit does, with --keep-pods."""
 
     def __init__(self, site: Site, build: Build, timeouts: Timeouts = DEFAULT_TIMEOUTS) -> None:

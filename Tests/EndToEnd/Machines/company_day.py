@@ -11,10 +11,10 @@ from pathlib import Path
 
 import cases
 import harness
-import images
 import logs
 from cluster import Build
 from day import Day
+from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
 
 
 def existing_file(text: str) -> Path:
@@ -33,14 +33,14 @@ def parse_arguments() -> argparse.Namespace:
         help="instead of the day, run the test cases: all, or those with one of these words in their names",
     )
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--binary", type=existing_file, help="the program to install (default: .build/debug/martlet)")
+    source.add_argument("--binary", type=existing_file, help=f"the program to install ({DEFAULT_PROGRAM_HELP})")
     source.add_argument("--deb", type=existing_file, metavar="FILE", help="a Debian package to install instead")
     parser.add_argument(
         "--newer-binary", type=existing_file, metavar="BINARY", help="what to upgrade to (default: a copy of the same)"
     )
     parser.add_argument("--logs", type=Path, metavar="DIRECTORY", help="where to keep the machines' logs")
     arguments = parser.parse_args()
-    arguments.first = arguments.deb or arguments.binary or images.REPOSITORY / ".build/debug/martlet"
+    arguments.first = arguments.deb or arguments.binary or default_program()
     if not arguments.first.is_file():
         parser.error("there is no program to test: run `swift build --product martlet`, or give --binary")
     return arguments

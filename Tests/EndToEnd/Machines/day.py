@@ -10,7 +10,7 @@ from typing import Callable, Iterator
 import images
 import shop
 from api import manifest
-from cluster import DEFAULT_TIMEOUTS, SHORT_TIMEOUTS, Build, Cluster, Host
+from cluster import DEFAULT_TIMEOUTS, SHORT_TIMEOUTS, Build, Host, MachineCluster
 from harness import Failure, Site, wait_until
 from load import HeldConnection, Load
 from report import HEADING, Step
@@ -26,7 +26,7 @@ INGRESS_RESTART_SECONDS = 2
 
 class Day:
     def __init__(self, site: Site, build: Build, newer: Build, is_short: bool) -> None:
-        self.cluster = Cluster(site, build, SHORT_TIMEOUTS if is_short else DEFAULT_TIMEOUTS)
+        self.cluster = MachineCluster(site, build, SHORT_TIMEOUTS if is_short else DEFAULT_TIMEOUTS)
         self.newer = newer
         self.is_short = is_short
         # The short form shares its machine with other tests, and only shows that nobody waits for the grace period.
@@ -266,7 +266,7 @@ class Day:
             lost = self.cluster.hosts
             for host in lost:
                 host.machine.lose_power()
-            self.cluster = Cluster(self.cluster.site, self.cluster.build, self.cluster.timeouts)
+            self.cluster = MachineCluster(self.cluster.site, self.cluster.build, self.cluster.timeouts)
             first = self.cluster.install("d")
             first.martlet("snapshot", "restore", shutil.copy(snapshot, first.machine.disk), "--data-dir", first.data)
             self.cluster.found(first)

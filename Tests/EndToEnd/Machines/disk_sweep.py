@@ -3,7 +3,7 @@
 After each fault a running pod must still have its process, a failure must name its cause, and the same operation must
 work when it is repeated. A start that refuses a damaged file must name it, and the remedy that it prints is tried.
 `found` is a new control plane's first start, and `start` a later one.
-`store` does both to one of three store members, which must become healthy again.
+`store` fails the writes and damages the files of one of three store members, which must become healthy again.
 """
 
 import argparse
@@ -22,14 +22,14 @@ import tarfile
 from pathlib import Path
 
 import harness
-import images
 import registry
 import shop
 from api import APIError, manifest
 from cases.case import NAMESPACE, run_back, wait_for_pod
-from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS, Build, Cluster
+from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS, Build, MachineCluster
 from company_day import existing_file
 from harness import Failure, wait_until
+from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
 
 OPERATIONS = ["start", "pull", "pod", "join", "snapshot", "files", "store", "found"]
 ERRORS = [errno.ENOSPC, errno.EROFS, errno.EIO]
@@ -38,22 +38,22 @@ DAMAGES = {
     "empty": lambda path: os.truncate(path, 0),
     "remove": os.unlink,
 }
-# Other store members' files, snapshots, what users own, images' content, and a running program.
+# Files that are never damaged: other store members' files, snapshots, users' files, images' content, and a running program.
 SPARED = re.compile(r"^store/(?!m1/)|^snapshots/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
 # Files whose removal (True) or damage (False) invalidates credentials, and doesn't stop a start.
 WARNED = {("pki/sa.key", True), ("pki/admin.token", False)}
 
 
 class Refusal(Failure):
-    """A command has failed, or a pod got warnings; the text is what the user sees."""
+    """A command has failed, or a pod got warnings. The message is the text that the user sees."""
 
 
 class Sweep:
     def __init__(self, site, binary, has_three_members):
-        self.cluster = Cluster(site, Build(binary), SHORT_TIMEOUTS)
+        self.cluster = MachineCluster(site, Build(binary), SHORT_TIMEOUTS)
         self.control = harness.scratch() / "faults"
         self.control.mkdir()
-        # With a number of another length, a path would be of another kind.
+        # failing_writes.c derives a write's kind from its path, and a number of another length could change the kind.
         self.numbers = itertools.count(1000)
         self.first = self.install("first")
         self.first.flags += ["--root-dir", "private"]
@@ -72,7 +72,7 @@ class Sweep:
         library = host.machine.disk / "failing_writes.so"
         subprocess.run([Path(shutil.which("swift")).resolve().with_name("clang"), "-shared", "-fPIC", "-o", library,
                         f'-DDATA="{host.data}"', f'-DCONTROL="{self.control}"', Path(__file__).with_name("failing_writes.c")], check=True)
-        # Shims and crun get no environment.
+        # Shims and crun don't inherit the environment, so LD_PRELOAD wouldn't reach them.
         host.machine.run(["sh", "-c", f"echo {library} >/etc/ld.so.preload"])
         return host
 
@@ -159,7 +159,7 @@ class Sweep:
             return "not reached" if fault.is_symlink() else "unaffected"
         except Refusal as refusal:
             operation()
-            # crun writes there, and doesn't tell the errors apart.
+            # crun writes below /rootfs/ and reports no errno, so Martlet can only list the likely causes.
             is_hinted = "/rootfs/" in kind and "full, read-only or failing" in str(refusal)
             if os.strerror(number).lower() not in str(refusal).lower() and not is_hinted:
                 raise Failure(f"the cause is not named: {refusal}") from None
@@ -169,7 +169,7 @@ class Sweep:
 
     def faults(self, name):
         if name == "found":
-            # Its store would take the new one's faults.
+            # The first machine's store would trigger the faults that are meant for the new control plane.
             self.first.stop(signal.SIGTERM)
         if name == "store":
             return self.write_faults(name) | self.file_faults(name, [self.first])
@@ -241,7 +241,7 @@ class Sweep:
 
 def main():
     parser = argparse.ArgumentParser(prog="Tests/Long/disk-faults", description=__doc__)
-    parser.add_argument("--binary", type=existing_file, default=os.environ.get("MARTLET_BINARY", f"{images.REPOSITORY}/.build/debug/martlet"))
+    parser.add_argument("--binary", type=existing_file, default=str(default_program()), help=DEFAULT_PROGRAM_HELP)
     parser.add_argument("--only", nargs="+", choices=OPERATIONS, default=OPERATIONS)
     parser.add_argument("--filter", type=re.compile, default="", metavar="REGEX", help="run the faults whose lines match")
     parser.add_argument("--sample", type=int, metavar="N", help="run so many faults of each operation, drawn at random")

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from harness import scratch
+from testkit.paths import ROOT as REPOSITORY
 
-REPOSITORY = Path(__file__).resolve().parents[3]
 PORT = 8080
 # Process 1 of every container, with the service's name after it.
 ENTRY_POINT = ["sh", "/app/start"]

@@ -40,7 +40,7 @@ def write(machine: Machine, path: str, text: str) -> None:
     machine.run(["install", "-D", source, path])
 
 
-class Cluster:
+class AdminClient:
     """The administrator's view."""
 
     def __init__(self, control: Machine, kubeconfig: Path) -> None:
@@ -68,7 +68,7 @@ def is_ready(thing: dict) -> bool:
     return any(c["type"] == "Ready" and c["status"] == "True" for c in thing["status"]["conditions"])
 
 
-def start_web(cluster: Cluster) -> str:
+def start_web(cluster: AdminClient) -> str:
     """A web server behind two services. Returns its pod's address."""
     container = {"image": "busybox", "imagePullPolicy": "Never"}
     selects = {"selector": {"app": "web"}, "ports": [{"name": "http", "port": 80, "targetPort": 8080}]}
@@ -87,18 +87,18 @@ def start_web(cluster: Cluster) -> str:
     return cluster.get("/api/v1/namespaces/default/pods/web")["status"]["podIP"]
 
 
-def read_log_of_waiting_pod(cluster: Cluster) -> None:
+def read_log_of_waiting_pod(cluster: AdminClient) -> None:
     cluster.create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "waiting"}, "spec": {
         "nodeSelector": {"nowhere": "true"}, "containers": [{"name": "main", "image": "busybox"}]}})
     assert cluster.kubectl("logs waiting") == ""
 
 
-def has_log(cluster: Cluster) -> bool:
+def has_log(cluster: AdminClient) -> bool:
     # kubectl would name the container.
     return cluster.kubectl("get --raw /api/v1/namespaces/default/pods/web/log") == "serving\n"
 
 
-def use_web(cluster: Cluster) -> None:
+def use_web(cluster: AdminClient) -> None:
     wait_until("its log is read", lambda: has_log(cluster))
     read_log_of_waiting_pod(cluster)
     assert cluster.kubectl("exec web -c web -- cat /site/index.html") == "hello\n"
@@ -132,12 +132,12 @@ def fetch(machine: Machine, place: str) -> str:
     return machine.run(["busybox", "timeout", "2", "busybox", "wget", "-qO-", f"http://{place}/"]).output
 
 
-def use_service(cluster: Cluster, worker: Machine) -> None:
+def use_service(cluster: AdminClient, worker: Machine) -> None:
     address = cluster.get("/api/v1/namespaces/default/services/web")["spec"]["clusterIP"]
     wait_until("the service answers", lambda: fetch(worker, address) == "hello\n")
 
 
-def approve_serving_request(cluster: Cluster) -> str:
+def approve_serving_request(cluster: AdminClient) -> str:
     """Returns the certificate."""
     signer = "kubernetes.io/kubelet-serving"
     request = wait_until("the node asks for a serving certificate", lambda: cluster.requests(signer)[0])
@@ -179,7 +179,7 @@ def start_containerd(worker: Machine, pod_cidr: str) -> None:
         {"type": "bridge", "isDefaultGateway": True, "ipam": {"type": "host-local", "subnet": pod_cidr}}]}))
     worker.start(["containerd"], log="containerd").wait_for_text("containerd successfully booted")
     pause = worker.disk / "pause"
-    make = Path(__file__).resolve().parents[3] / "Scripts/prepare/make-busybox-image"
+    make = images.REPOSITORY / "Scripts/prepare/make-busybox-image"
     subprocess.run([make, pause, "localhost/pause:1", '["sleep","2147483647"]'], check=True, capture_output=True)
     for layout in (IMAGE, pause):
         worker.run(["sh", "-c", f"tar -cC {layout} . | ctr -n k8s.io images import --snapshotter native -"])
@@ -201,7 +201,7 @@ def real_node(control: Machine, worker: Machine) -> None:
     keep_kubelet_from_the_host(worker)
     start_containerd(worker, "10.244.0.0/24")
     up.wait_for_text("KUBECONFIG")
-    cluster = Cluster(control, data / "kubeconfig")
+    cluster = AdminClient(control, data / "kubeconfig")
     configuration = control.disk / "kubeadm.yaml"
     configuration.write_text("\n---\n".join(map(json.dumps, [
         {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "kubernetesVersion": VERSION},
@@ -253,7 +253,7 @@ def real_node(control: Machine, worker: Machine) -> None:
     wait_until("the log is read again", lambda: has_log(cluster))
 
 
-def proxy_kubeconfig(cluster: Cluster, authority: Path) -> Path:
+def proxy_kubeconfig(cluster: AdminClient, authority: Path) -> Path:
     cluster.kubectl("create serviceaccount -n kube-system kube-proxy")
     cluster.kubectl("create clusterrolebinding proxy --clusterrole system:node-proxier "
                     "--serviceaccount kube-system:kube-proxy")
@@ -270,7 +270,7 @@ def proxy_kubeconfig(cluster: Cluster, authority: Path) -> Path:
 # A real control plane
 
 
-def start_real_control_plane(control: Machine) -> Cluster:
+def start_real_control_plane(control: Machine) -> AdminClient:
     """Runs the commands of kubeadm's static pods, on Martlet's store."""
     configuration = control.disk / "kubeadm.yaml"
     configuration.write_text(json.dumps({
@@ -285,7 +285,7 @@ def start_real_control_plane(control: Machine) -> Cluster:
     for name in ("certs", "kubeconfig", "control-plane"):
         phase(name, "all")
     etc = control.disk / "changes/etc/kubernetes"
-    cluster = Cluster(control, etc / "super-admin.conf")
+    cluster = AdminClient(control, etc / "super-admin.conf")
     for name in ("kube-apiserver", "kube-controller-manager", "kube-scheduler"):
         command = yaml.safe_load((etc / f"manifests/{name}.yaml").read_text())["spec"]["containers"][0]["command"]
         if name == "kube-controller-manager":

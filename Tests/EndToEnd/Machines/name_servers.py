@@ -1,4 +1,4 @@
-"""Name servers on a test machine's loopback. Each answers with its own address, but the first is silent. Prints each query."""
+"""Name servers on a test machine's loopback, which print each query. The first is silent; the others answer with their own address."""
 
 import select
 import socket

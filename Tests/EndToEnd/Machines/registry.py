@@ -10,7 +10,7 @@ from cluster import Host
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
-    # The images that were asked for, whose blobs can then be fetched.
+    # The layouts of the images that were requested so far. Only their blobs are served.
     layouts = set()
 
     def do_GET(self):
@@ -38,7 +38,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 def serve(host: Host):
-    """Call it before the host's first start."""
+    """Starts a registry, and makes it the host's mirror of shop.example. Call this before the host's first start."""
     gateway = host.machine.network.gateway
     server = http.server.ThreadingHTTPServer((gateway, 0), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()

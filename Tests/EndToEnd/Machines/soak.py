@@ -14,13 +14,13 @@ import sys
 import time
 
 import harness
-import images
 import shop
 from api import manifest
-from cluster import Build, Cluster
+from cluster import Build, MachineCluster
 from company_day import existing_file
+from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
 
-# The growth that is noise, besides a twentieth of the earlier value.
+# For each measure, the growth that counts as noise, in addition to 5% of the earlier value.
 SLACK = {"memory in kB": 2048, "descriptors": 4, "threads": 2, "files": 4, "series": 20}
 PLAIN_METRICS = {"scheduler": 10259, "controllers": 10257, "proxy": 10249, "store": 2379}
 
@@ -59,7 +59,7 @@ def parts(host):
 
 
 def sample(host, first):
-    """Measures the processes of the start. A child that is yet to execute its program looks like its parent."""
+    """Measures only the processes in `first`, because a new child looks like its parent until it calls exec."""
     if restarted := [first[pid] for pid in first.keys() - parts(host).keys()]:
         sys.exit(f"these parts have restarted: {' '.join(restarted)}")
     found = collections.Counter()
@@ -80,13 +80,13 @@ def sample(host, first):
 
 def main():
     parser = argparse.ArgumentParser(prog="Tests/Long/cluster-soak", description=__doc__)
-    parser.add_argument("--binary", type=existing_file, default=os.environ.get("MARTLET_BINARY", f"{images.REPOSITORY}/.build/debug/martlet"))
+    parser.add_argument("--binary", type=existing_file, default=str(default_program()), help=DEFAULT_PROGRAM_HELP)
     parser.add_argument("--minutes", type=float, default=120)
     parser.add_argument("--round-seconds", type=float, default=0, help="the least time of a round, to spare the processors")
     arguments = parser.parse_args()
     harness.go_outside()
     with harness.Site() as site:
-        cluster = Cluster(site, Build(arguments.binary))
+        cluster = MachineCluster(site, Build(arguments.binary))
         host = cluster.found(cluster.install("soak"))
         first, samples, end = parts(host), [], time.monotonic() + 60 * arguments.minutes
         while time.monotonic() < end or len(samples) < 4:

@@ -75,7 +75,7 @@ def run(arguments: argparse.Namespace, site: harness.Site, folder: Path) -> bool
 def main() -> None:
     arguments = parse_arguments()
     folders = [arguments.folder.resolve() / SUITES[number] for number in sorted(set(arguments.debian or SUITES))]
-    # Only this needs the caller's network.
+    # Only make-vm needs the caller's network, so it runs before the script enters its namespaces.
     for folder in folders:
         if not (folder / "base.img").exists():
             subprocess.run([REPOSITORY / "Scripts/prepare/make-vm", folder, folder.name], check=True)

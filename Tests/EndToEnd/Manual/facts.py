@@ -1,17 +1,22 @@
 #!/usr/bin/env python3
-"""Checks the manual's commands, flags, limits, metrics and features against the debug build and the source.
+"""Checks the manual's commands, flags, limits, metrics and features against the programs and the source.
 
 The ports need a running cluster, so procedures.py checks them. GuideTests generates the table of served kinds.
 """
 
+import collections
 import configparser
+import functools
 import json
 import re
 import subprocess
+import sys
 import unittest
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from testkit.paths import ROOT, default_program
+
 PAGES = {str(path.relative_to(ROOT)): path.read_text() for path in [*ROOT.glob("Docs/**/*.md"), ROOT / "README.md", ROOT / "SECURITY.md"]}
 SOURCES = {path: path.read_text() for path in ROOT.glob("Sources/**/*.swift")}
 METRIC = re.compile(
@@ -37,6 +42,23 @@ def tables(page):
     """Yields each table as rows of cells, the heading first."""
     for table in re.findall(r"(?m)(?:^\|.*\n)+", page):
         yield [[cell.strip() for cell in line.split("|")[1:]] for line in table.splitlines() if not line.startswith("|--")]
+
+
+@functools.cache
+def root_commands():
+    """Returns each program's tree of commands, from ArgumentParser's JSON help."""
+    return {name: json.loads(subprocess.check_output([default_program(name), "--experimental-dump-help"]))["command"]
+            for name in ("martlet", "martlet-store")}
+
+
+def repeated_flags(command):
+    """Yields the command line and the name of each flag that this command, or one below it, declares more than once."""
+    # -help and --help are different flags.
+    counts = collections.Counter((name["kind"], name["name"]) for argument in command["arguments"] for name in argument.get("names", []))
+    line = " ".join([*command.get("superCommands", []), command["commandName"]])
+    yield from ((line, name) for (_, name), count in counts.items() if count > 1)
+    for subcommand in command.get("subcommands", []):
+        yield from repeated_flags(subcommand)
 
 
 def subcommands(command):
@@ -80,7 +102,7 @@ def is_spelled(metric, pieces, count=3):
 
 
 def said_to_be_missing(page):
-    """Yields the names in a table "metric | why", after a denial, and in the list of metrics that only etcd has."""
+    """Yields the metrics that a page calls missing: in a table "metric | why", after "no", and in the list of etcd's other metrics."""
     for heading, *rows in tables(page):
         if "metric" in heading[0] and heading[1] == "why":
             yield from (row[0] for row in rows if row[0].startswith("`"))
@@ -91,9 +113,12 @@ def said_to_be_missing(page):
 class Facts(unittest.TestCase):
     maxDiff = None
 
+    def test_no_command_declares_a_flag_twice(self):
+        """ArgumentParser checks this only in debug builds."""
+        self.assertEqual([found for root in root_commands().values() for found in repeated_flags(root)], [])
+
     def test_commands_and_flags_exist(self):
-        roots = {name: json.loads(subprocess.check_output([ROOT / ".build/debug" / name, "--experimental-dump-help"]))["command"]
-                 for name in ("martlet", "martlet-store")}
+        roots = root_commands()
         parts, wrong, count = subcommands(roots["martlet"]), [], 0
         for name, page in PAGES.items():
             for line in set(code_lines(page)) - KEY_LABELS:

@@ -6,7 +6,6 @@ Scripts/find-bugs/bare-debian runs the tutorials with the real `Scripts/run`, an
 """
 
 import json
-import os
 import re
 import shutil
 import signal
@@ -14,14 +13,13 @@ import sys
 import unittest
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
-sys.path.insert(0, str(ROOT / "Tests/Commands/Machines"))
-sys.path.append(str(ROOT / "Tests/Integration/ConformanceTests/Orchestrator/Clients"))
-
-import buckets_servers  # noqa: E402
-import harness  # noqa: E402
-import images  # noqa: E402
-from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS  # noqa: E402
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Machines"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "Orchestrator"))
+import buckets_servers
+import harness
+import images
+from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS
+from testkit.paths import PEERS, ROOT, default_program
 
 RUN = f"""
 [ "$1" != store ] || exec {ROOT}/Scripts/prepare/three-members .build/bin/martlet-store "${{@:2}}"
@@ -35,7 +33,6 @@ until grep -q '{CLUSTER_READY}' service.log; do kill -0 $! || {{ cat service.log
 SYSTEMCTL = """
 [ "$*" = "disable --now etcd" ] || { [ "$*" = "kill -s KILL etcd" ] && kill -s KILL "$MAIN_PID"; }
 """
-PROGRAMS = Path(os.environ.get("MARTLET_BINARY", ".build/debug/martlet")).parent
 MIGRATION = "Docs/Store/MigratingFromEtcd.md"
 
 
@@ -102,9 +99,10 @@ class Procedures(unittest.TestCase):
         write_script(machine.disk / "Scripts/run", RUN)
         tools = machine.disk / ".build/bin"
         tools.mkdir(parents=True)
-        for folder, names in (PROGRAMS, "martlet martlet-store"), (".cache/peers", "etcd etcdctl etcdutl kubectl"):
-            for tool in names.split():
-                (tools / tool).symlink_to(ROOT / folder / tool)
+        for name in "martlet", "martlet-store":
+            (tools / name).symlink_to(default_program(name))
+        for name in "etcd", "etcdctl", "etcdutl", "kubectl":
+            (tools / name).symlink_to(PEERS / name)
         machine.environment["PATH"] = f"{machine.programs}:{tools}:{machine.environment['PATH']}"
         return machine
 
@@ -181,7 +179,7 @@ class Procedures(unittest.TestCase):
         self.assertIn("invalid datadir", machine.run("etcd --data-dir old".split(), check=False).errors)
 
     def test_version_and_ca(self):
-        """The tutorial's cluster has the newest version already, and a rotation's four restarts would take it a minute."""
+        """Doesn't use the tutorial's cluster, which has the newest version already and would need a minute for a CA rotation."""
         machine = self.machine("control-plane")
         machine.environment["KUBECONFIG"] = "martlet-data/kubeconfig"
 
@@ -215,7 +213,7 @@ class Procedures(unittest.TestCase):
     def test_cluster(self):
         old, new = self.machine("old"), self.machine("node-1")
         (old.disk / "martlet-data").symlink_to("martlet-tutorial")
-        # A bridge is named by a hash of its data directory, which may look like the link of node-3.
+        # A bridge's name has a hash of its data directory, and may look like node-3's link. The tutorial must not mistake it for that.
         old.run("ip link add mupn2xn2 type bridge".split())
         run_pages(old, "Docs/Start/ClusterTutorial.md", "Docs/Cluster/Backup.md:save")
         old.lose_power()
@@ -231,7 +229,7 @@ class Procedures(unittest.TestCase):
         machine = self.machine("image")
         machine.environment["KUBECONFIG"] = "martlet-data/kubeconfig"
         machine.start(["Scripts/run", "--store-ports", "2379"], log="up").wait_for_text(CLUSTER_READY)
-        machine.run(["martlet", "image", "import", images.store(ROOT / PROGRAMS / "martlet-store"), "--data-dir", "martlet-data"])
+        machine.run(["martlet", "image", "import", images.store(default_program("martlet-store")), "--data-dir", "martlet-data"])
         run_pages(machine, "Docs/Store/Containers.md:statefulset")
         log = {entry["msg"]: entry for entry in map(json.loads, machine.run("kubectl logs store-0".split()).output.splitlines())}
         self.assertEqual(log["starting from the data directory"]["memory-budget"], str(512 << 20))
@@ -242,7 +240,7 @@ class Procedures(unittest.TestCase):
         machines, server = [self.machine("node-0"), self.machine("node-1")], f"{self.site.network.gateway}:{port}"
         for machine, folder in zip(machines, ("node/volumes", "volumes"), strict=True):
             write_script(machine.programs / "martlet", WITHOUT_SYSTEMD)
-            # The machine's root is an overlay, which can't carry those of containers.
+            # The machine's root is an overlay, which can't hold the upper layers of containers' overlays.
             machine.run(["sh", "-ec", "mkdir -p data /var/lib/martlet; mount --bind data /var/lib/martlet"])
             (machine.disk / "key").write_text("0123456789abcdef" * 4)
             machine.environment |= {
@@ -253,8 +251,8 @@ class Procedures(unittest.TestCase):
         return machines
 
     def test_volume_backup(self):
-        # All addresses of the test's own network namespace.
-        bucket = buckets_servers.Seaweed(ROOT / ".cache/peers/seaweedfs/bin/weed", harness.scratch(), bind="0.0.0.0")
+        # SeaweedFS listens on all addresses of the test's own network namespace.
+        bucket = buckets_servers.Seaweed(PEERS / "seaweedfs/bin/weed", harness.scratch(), bind="0.0.0.0")
         self.enterContext(bucket.process)
         self.addCleanup(bucket.process.kill)
         page = "Docs/Cluster/VolumeBackup.md"
@@ -291,7 +289,7 @@ class Procedures(unittest.TestCase):
             self.assertEqual(in_pod(machine, "cat file; stat -c %u file").split(), [machine.name, "7"])
 
     def check_ports(self, machine):
-        """The table has exactly the ports that a machine listens on or announces."""
+        """Asserts that Ports.md lists exactly the ports that a machine listens on or announces."""
         cells = re.findall(r"^\| (\d[^|]*)", (ROOT / "Docs/Reference/Ports.md").read_text(), re.M)
         log = machine.disk / "service.log"
         harness.wait_until("the greeting is complete", lambda: "Logs are in" in log.read_text())

@@ -27,7 +27,7 @@ class NotFound(APIError):
 
 class Client(API):
     def text(self, path: str, method: str = "GET", body: Object | None = None) -> str:
-        """Any request. A PATCH is a merge patch."""
+        """Sends a request, and returns the response's body. A PATCH is a merge patch."""
         connection = http.client.HTTPSConnection(self.address, self.PORT, timeout=60, context=self._tls)
         headers = {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
         try:

@@ -59,17 +59,17 @@ class NodeCase(unittest.TestCase):
         self.addCleanup(self.api.remove, "Namespace", self.namespace)
 
     def node(self, index: int = 0) -> Node:
-        """A ready node that later cases use too."""
+        """Returns a ready node that later cases use too."""
         return self.lab.shared_node(self.kind, index)
 
     def own_node(self, *flags: str, kind: str | None = None) -> Node:
-        """A node that ends with the case. Prepare its machine, then call `start`."""
+        """Returns a node that is removed after the case. Prepare its machine, then call `start`."""
         node = self.lab.new_node(kind or self.kind, flags)
         self.addCleanup(node.remove)
         return node
 
     def create_pod(self, name: str, node: Node, *containers: Object, **spec: Any) -> None:
-        """The scheduler binds it, unless `nodeName` is given."""
+        """Creates a pod that selects `node`. The scheduler binds the pod, unless `nodeName` is given."""
         self.api.apply(manifest("Pod", name, self.namespace, spec={
             "nodeSelector": {"kubernetes.io/hostname": node.name}, "terminationGracePeriodSeconds": 1,
             "containers": list(containers) or [container()], **spec}))
@@ -104,12 +104,12 @@ class NodeCase(unittest.TestCase):
         return self.kubectl("exec", pod, "--", "sh", "-c", script, check=check)
 
     def kubectl(self, *arguments: str, check: bool = True) -> str:
-        """Without `check`, the errors follow the output."""
+        """Returns kubectl's output. Without `check`, its errors are appended."""
         outcome = self.lab.control.kubectl("-n", self.namespace, *arguments, check=check)
         return outcome.output if check else outcome.output + outcome.errors
 
     def events(self, name: str) -> list[str]:
-        """Each as "Reason: message"."""
+        """Returns the events of the object `name`, each as "Reason: message"."""
         return [f"{event.get('reason')}: {event.get('message')}" for event in self.api.items("Event", self.namespace)
                 if event["involvedObject"]["name"] == name]
 

@@ -22,7 +22,7 @@ from images import REPOSITORY
 
 KINDS = ("embedded", "containerd", "kubelet")
 KUBERNETES = REPOSITORY / ".cache/peers/kubernetes-1.34/bin"
-# It has grpcio and grpcio-tools.
+# A Python that has grpcio and grpcio-tools.
 PYTHON = REPOSITORY / ".cache/venv/bin/python"
 CONTAINERD_SOCKET = "unix:///run/containerd/containerd.sock"
 # A kubelet sets these for the whole kernel, unless it reads the values that it wants.
@@ -64,7 +64,7 @@ class Lab:
         self._shared: dict[tuple[str, int], Node] = {}
 
     def new_node(self, kind: str, flags: Sequence[str] = ()) -> "Node":
-        """A machine that is on, and runs nothing until `start`."""
+        """Returns a node whose machine is on, and runs nothing until `start`."""
         return Node(self, f"{kind}-{len(self.site.machines)}", kind, flags)
 
     def shared_node(self, kind: str, index: int) -> "Node":
@@ -125,7 +125,7 @@ class Node(Host):
             wait_until(f"{self} is ready", self._is_ready, tolerate=(APIError,))
 
     def stop_agent(self) -> None:
-        """Pods and plug-ins go on."""
+        """Stops the node agent. Pods and plug-ins keep running."""
         self.stop(signal.SIGTERM)
 
     def restart_agent(self) -> None:
@@ -159,7 +159,7 @@ class Node(Host):
             self.import_image(_image("pause", "localhost/pause:1", '["sleep","2147483647"]'))
 
     def write_cni_configuration(self, *chained: Object) -> None:
-        """A bridge with the node's pod range. It has no routes to other nodes."""
+        """Configures a CNI bridge with the node's pod range, and no routes to other nodes."""
         subnet = wait_until(f"{self} has a pod range", lambda: self.get()["spec"].get("podCIDR"), tolerate=(APIError,))
         bridge = {"type": "bridge", "isDefaultGateway": True, "ipMasq": True,
                   "ipam": {"type": "host-local", "subnet": subnet}}
@@ -167,14 +167,14 @@ class Node(Host):
         self.write("/etc/cni/net.d/pods.conflist", json.dumps(network))
 
     def _is_ready(self) -> bool:
-        # The Node's status may be that of the agent before.
+        # The Node's status may be the previous agent's, so check that the current agent answers.
         self.lab.api.text(f"/api/v1/nodes/{self.name}/proxy/healthz")
         node = self.get()
         taints = {taint["key"] for taint in node["spec"].get("taints", [])}
         return is_ready(node) and not taints & {"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}
 
     def _mount_disk(self) -> None:
-        # An overlay can't hold the upper layer of another one.
+        # An overlay can't hold the upper layer of another overlay.
         self.sh("""
             for name in kubelet containerd; do mkdir -p $name /var/lib/$name; mount --bind $name /var/lib/$name; done
             mkdir -p changes/opt overlay/opt

@@ -2,7 +2,6 @@
 
 import argparse
 import importlib
-import os
 import sys
 import time
 import unittest
@@ -11,9 +10,9 @@ from pathlib import Path
 import harness
 import logs
 from cluster import Build
-from images import REPOSITORY
 from node_case import NodeCase
 from nodes import KINDS, KUBERNETES, Lab
+from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
 
 
 class TimedResult(unittest.TextTestResult):
@@ -37,8 +36,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("words", nargs="*", metavar="WORD", help="run the cases with one of these in FILE.CLASS.METHOD")
     parser.add_argument("--kinds", type=lambda text: text.split(","), default=KINDS, help=f"of {','.join(KINDS)}")
     parser.add_argument("--quick", action="store_true", help="only what CI runs")
-    parser.add_argument("--binary", type=Path, help="default: $MARTLET_BINARY, or .build/debug/martlet",
-                        default=os.environ.get("MARTLET_BINARY", REPOSITORY / ".build/debug/martlet"))
+    parser.add_argument("--binary", type=Path, default=default_program(), help=DEFAULT_PROGRAM_HELP)
     parser.add_argument("--control-binary", type=Path, help="another program for the control plane")
     parser.add_argument("--programs", type=Path, metavar="DIRECTORY", help="another containerd, or gVisor")
     parser.add_argument("--logs", type=Path, metavar="DIRECTORY", help="where to keep the machines' logs")

@@ -15,7 +15,7 @@ class StorageArray:
     def __init__(self, api: Client, driver: str, namespace: str) -> None:
         self.api, self.driver, self.namespace = api, driver, namespace
         self.path = scratch() / driver
-        # Of new volumes: fields of `spec.csi`.
+        # The fields of `spec.csi` for new volumes.
         self.source: Object = {"fsType": "ext4"}
         for name in "volumes", "attached", "faults":
             (self.path / name).mkdir(parents=True)
@@ -73,7 +73,7 @@ class StorageArray:
         size, status = claim["spec"]["resources"]["requests"], claim["status"]
         if size in (status["capacity"], status.get("allocatedResources")):
             return
-        # As external-resizer: the node has to finish the size before, or give it up.
+        # Like external-resizer, wait until the node has finished or abandoned the previous resize.
         if status.get("allocatedResourceStatuses", {}).get("storage") in ("NodeResizePending", "NodeResizeInProgress"):
             return
         self.api.patch("PersistentVolume", claim["spec"]["volumeName"], {"spec": {"capacity": size}})

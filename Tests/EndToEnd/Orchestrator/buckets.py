@@ -17,6 +17,7 @@ from buckets_servers import ACCESS_KEY, PORTS, SECRET_KEY, Gateway, Seaweed, err
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+from testkit.processes import start_process
 
 MARTLET, WEED, KUBECTL = (Path(each).absolute() for each in sys.argv[1:4])
 STORE = MARTLET.with_name("martlet-store") if MARTLET.with_name("martlet-store").exists() else MARTLET
@@ -37,8 +38,7 @@ def run(*words, fails=None, stdin=None, **variables):
 class Server:
     def __init__(self, name, *words, until):
         self.log = Path(name + ".log")
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen([*words, f"--data-dir={name}"], stdout=log, stderr=log, env=ENVIRONMENT)
+        self.process = start_process([*words, f"--data-dir={name}"], self.log, env=ENVIRONMENT)
         PROCESSES.append(self.process)
         self.says(until)
 
@@ -51,7 +51,7 @@ class Server:
         assert self.process.wait(60) == 0 and SECRET_KEY not in self.log.read_text(), self.log.read_text()
 
 
-class Member(Server):
+class BackupMember(Server):
     def __init__(self, name, *flags):
         self.port = next(PORTS)
         self.flag = f"--endpoints=http://127.0.0.1:{self.port}"
@@ -74,7 +74,7 @@ def bucket(server, folder, origin="http://127.0.0.1"):
 
 
 def decrypt(data):
-    """By Docs/Internals/Formats/EncryptedSnapshot.md alone."""
+    """Decrypts a snapshot, following only Docs/Internals/Formats/EncryptedSnapshot.md."""
     magic, version, key_id, _, length, _ = struct.unpack("<8sI8s32sQI", data[:64])
     assert (magic, version, key_id) == (b"MARTLENC", 1, HKDF(SHA256(), 8, None, b"martlet snapshot key id").derive(KEY))
     cipher, step = AESGCM(HKDF(SHA256(), 32, data[:64], b"martlet snapshot chunks").derive(KEY)), (1 << 20) + 16
@@ -86,9 +86,9 @@ def decrypt(data):
 
 class Cases:
     def __init__(self, weed):
-        self.weed, self.small, self.large = weed, Member("small"), Member("large")
+        self.weed, self.small, self.large = weed, BackupMember("small"), BackupMember("large")
         run(STORE, "ctl", "put", "colour", "red", self.small.flag)
-        # Two parts.
+        # Enough data for a multipart upload of two parts.
         for index in range(7):
             run(STORE, "ctl", "put", f"key{index}", self.large.flag, stdin=os.urandom(700_000).hex())
         run(STORE, "ctl", "snapshot", "save", "large.db", self.large.flag)
@@ -133,14 +133,14 @@ class Cases:
     def test_retention_takes_only_its_own_and_nothing_while_uploads_fail(self):
         gateway = self.gateway(None)
         flags = [*bucket(gateway, "kept"), ENCRYPTED, "--etcd-snapshot-schedule-cron=@every 1s", "--etcd-s3-retention=2"]
-        lost = Member("lost", *flags)
+        lost = BackupMember("lost", *flags)
         lost.says("uploaded")
         lost.stop()
         for name in "notes.txt", "etcd-snapshot-default-5.db.enc":
             self.weed.put(f"kept/{name}", b"foreign")
         foreign = self.weed.names("kept")
-        # It has the name and the cluster id of the lost one.
-        member = Member("reinstalled", *flags)
+        # The new member has the name and the cluster ID of the lost member.
+        member = BackupMember("reinstalled", *flags)
         member.says("removed s3://")
         gateway.fault = lambda call: error(507, "Full") if call.command == "PUT" else call.forward()
         member.says("the storage is full", times=3)
@@ -152,19 +152,19 @@ class Cases:
 
     def test_plaintext_snapshots_expire_once_there_is_a_key(self):
         flags = [*bucket(self.weed, "keyed"), "--etcd-snapshot-schedule-cron=@every 1s", "--etcd-s3-retention=1"]
-        member = Member("keyed", *flags, "--etcd-s3-unencrypted")
+        member = BackupMember("keyed", *flags, "--etcd-s3-unencrypted")
         member.says("uploaded")
         member.stop()
-        member = Member("keyed", *flags, ENCRYPTED)
+        member = BackupMember("keyed", *flags, ENCRYPTED)
         wait_for("only encrypted objects", lambda: {Path(name).suffix for name in self.weed.names("keyed")} == {".enc"})
         member.stop()
 
     def test_the_same_bucket_name_on_another_server_is_tried_at_once(self):
         flags = [ENCRYPTED, "--etcd-snapshot-schedule-cron=@every 999999h"]
-        member = Member("moved", *bucket(self.weed, "moved"), *flags)
+        member = BackupMember("moved", *bucket(self.weed, "moved"), *flags)
         member.says("uploaded")
         member.stop()
-        member = Member("moved", *bucket(self.gateway(lambda _: error(404, "NoSuchBucket")), "moved"), *flags)
+        member = BackupMember("moved", *bucket(self.gateway(lambda _: error(404, "NoSuchBucket")), "moved"), *flags)
         member.says("create the bucket")
         assert "martlet_backup_last_success_timestamp_seconds 0" in member.metrics()
         member.stop()
@@ -177,7 +177,7 @@ class Cases:
 
         def hanging():
             gateway.calls.clear()
-            member = Member("crash", *flags)
+            member = BackupMember("crash", *flags)
             return member, wait_for("part 2", lambda: re.search(r"partNumber=2&uploadId=(\S+)", str(gateway.calls)))[1]
 
         member, upload = hanging()
@@ -189,13 +189,13 @@ class Cases:
         member.stop()
         gateway.fault = None
         release.set()
-        member = Member("crash", *flags)
+        member = BackupMember("crash", *flags)
         wait_for("the abort", lambda: not {upload, interrupted} & self.weed.names(".uploads"))
         (local,), (remote,) = Path("crash/snapshots").iterdir(), self.weed.names("crash")
         assert decrypt(self.weed.get(f"crash/{remote}")) == local.read_bytes()
         assert "the last successful backup" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
         member.stop()
-        Member("crash").stop()
+        BackupMember("crash").stop()
         assert "NoBackupSchedule" in run(MARTLET, "doctor", "backup", "--data-dir=crash")
 
     def test_a_locked_object_keeps_no_other(self):
@@ -208,7 +208,7 @@ class Cases:
                     return error(403, "AccessDenied")
             return call.forward()
 
-        member = Member("held", *bucket(self.gateway(lock_the_oldest), "held"), ENCRYPTED,
+        member = BackupMember("held", *bucket(self.gateway(lock_the_oldest), "held"), ENCRYPTED,
                         "--etcd-snapshot-schedule-cron=@every 1s", "--etcd-s3-retention=1")
         member.says("cannot clean up the bucket")
         member.says("removed s3://")
@@ -221,7 +221,7 @@ class Cases:
 
         gateway = self.gateway(full)
         snapshot("restore", "large.db", "--data-dir=parts")
-        member = Member("parts", *bucket(gateway, "parts"), ENCRYPTED, "--etcd-snapshot-schedule-cron=@every 5s")
+        member = BackupMember("parts", *bucket(gateway, "parts"), ENCRYPTED, "--etcd-snapshot-schedule-cron=@every 5s")
         member.says("the storage is full")
         upload = re.search(r"partNumber=2&uploadId=(\S+)", str(gateway.calls))[1]
         wait_for("the abort", lambda: upload not in self.weed.names(".uploads"))
@@ -252,7 +252,7 @@ class Cases:
             snapshot("restore", "--data-dir=back", *words, *flags, fails=reason)
             assert not Path("back").exists()
         snapshot("restore", url, "--data-dir=back", *flags, ENCRYPTED)
-        assert run(STORE, "ctl", "get", "colour", Member("back").flag) == "colour\nred\n"
+        assert run(STORE, "ctl", "get", "colour", BackupMember("back").flag) == "colour\nred\n"
 
     def test_every_first_answer_is_lost(self):
         def lose(call):
@@ -283,7 +283,7 @@ class Cases:
 
         self.small.save("way.db", *bucket(self.gateway(on_the_way), "rot"), ENCRYPTED)
         flags = [*bucket(self.gateway(in_the_bucket), "rot"), "--etcd-s3-unencrypted"]
-        member = Member("rot", *flags, "--etcd-snapshot-schedule-cron=@every 999999h")
+        member = BackupMember("rot", *flags, "--etcd-snapshot-schedule-cron=@every 999999h")
         member.says("SHA-256")
         wait_for("the removal", lambda: self.weed.names("rot") == {"way.db.enc"})
         member.stop()

@@ -1,31 +1,27 @@
 """SeaweedFS on the loopback, and a gateway in front of it that adds faults, TLS, or acts as a proxy."""
 
 import contextlib
+import functools
 import http.client
 import http.server
 import itertools
 import json
+import pathlib
 import select
 import socket
 import ssl
-import subprocess
+import sys
 import threading
-import time
 import urllib.parse
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
+from testkit.processes import start_process
 
 ACCESS_KEY, SECRET_KEY = "MADEUPACCESSKEY", "made-up/secret+key="
 # Below the ephemeral range, in steps that leave room for a member's peer port.
 PORTS = itertools.count(17300, 2)
-
-
-def wait_for(what, condition, seconds=90):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        with contextlib.suppress(OSError):
-            if result := condition():
-                return result
-        time.sleep(0.2)
-    raise AssertionError(f"timed out: {what}")
+wait_for = functools.partial(wait_until, seconds=90, tolerate=(OSError,))
 
 
 def request(port, method, target, body=None, headers=None):
@@ -40,7 +36,7 @@ def error(status, code, message="", **headers):
 
 
 class Seaweed:
-    """Enforces signatures on its S3 port. Tests look at the bucket `backups` through the filer's port."""
+    """A SeaweedFS server, which checks signatures on its S3 port. Tests inspect the bucket `backups` through the filer's port."""
 
     def __init__(self, program, folder, bind="127.0.0.1"):
         self.port, self.filer = next(PORTS), next(PORTS)
@@ -50,8 +46,7 @@ class Seaweed:
             -master.volumeSizeLimitMB=1000 -volume.port={next(PORTS)} -volume.max=30 -volume.minFreeSpace=0
             -filer.port={self.filer} -filer.localSocket=filer.sock -s3 -s3.port={self.port} -s3.port.iceberg=0
             -s3.localSocket=s3.sock -s3.config=users.json -s3.domainName=localhost -s3.ip.bind={bind}"""
-        with (folder / "weed.log").open("w") as log:
-            self.process = subprocess.Popen([program, "-logtostderr", *flags.split()], cwd=folder, env={}, stdout=log, stderr=log)
+        self.process = start_process([program, "-logtostderr", *flags.split()], folder / "weed.log", cwd=folder, env={})
 
     def wait(self):
         wait_for("the filer stores", lambda: self.put("ready", b"x" * 5000))
@@ -72,7 +67,7 @@ class Seaweed:
 
 
 class Gateway(http.server.ThreadingHTTPServer):
-    """`fault(call)` returns status, headers and body, or None to close the connection. It reaches only `upstream`."""
+    """A proxy to the port `upstream`. `fault(call)` returns a status, headers and a body, or None to close the connection."""
 
     def __init__(self, upstream, fault=None, certificate=None):
         super().__init__(("127.0.0.1", 0), Call)

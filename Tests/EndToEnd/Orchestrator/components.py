@@ -15,7 +15,7 @@ import tempfile
 
 from components_allocation import check_allocation
 from components_autoscaler import check_autoscalers
-from components_cluster import ADDRESS, NODE, Client, Cluster, until
+from components_cluster import ADDRESS, NODE, Client, KubeadmCluster, until
 from components_exchange import MANAGER, check_exchange
 from components_storage import Storage, check_storage
 from ingress_cluster import run
@@ -279,7 +279,7 @@ def mixed(cluster, server, parts, *checks):
 def main():
     martlet, kubeadm, case, *arguments = sys.argv[1:]
     with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(folder, os.path.abspath(martlet), kubeadm)
+        cluster = KubeadmCluster(folder, os.path.abspath(martlet), kubeadm)
         try:
             {"their_parts": their_parts, "our_parts": our_parts, "mixed": mixed}[case](cluster, *arguments)
         except BaseException:

@@ -36,8 +36,8 @@ OLD = where("cel.bind(a, device.attributes['gpu.test'], a.cuda.isLessThan(semver
 NO_DOMAIN = where("!has(device.attributes['x.test'].y) && !('x.test' in device.attributes)")
 ALL, SAME = {"allocationMode": "All"}, [{"matchAttribute": "gpu.test/numa"}]
 SETTINGS = [setting("for-all"), setting("unused", "r0/s0"), setting("used", "r0/s1")]
-# Each case has pods that come one after the other: their claim's requests (a list for alternatives; None shares the
-# first pod's claim), its other fields, and the devices and settings that it gets, or the reason why it gets none.
+# Each case is a list of pods that are created in order. A pod is (its claim's requests, the claim's other fields, the expected devices
+# and settings or the reason for getting none). A list among the requests holds alternatives; None shares the first pod's claim.
 CASES = {
     "counts": [([{"count": 2}], {}, "r0=a r0=b"), ([{"count": 2}], {}, UNMET), ([{}], {}, "r0=c")],
     "backtracking": [([{}, LARGE], {}, "r0=b r1=a")],

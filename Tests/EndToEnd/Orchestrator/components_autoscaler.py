@@ -14,7 +14,7 @@ from components_cluster import ADDRESS, until
 CORE, APPS = "/api/v1/namespaces/scale", "/apis/apps/v1/namespaces/scale"
 AUTOSCALERS = "/apis/autoscaling/v2/namespaces/scale/horizontalpodautoscalers"
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io/v1beta2", "external.metrics.k8s.io/v1beta1"
-# By the request's target after the namespace: the values by the object's name.
+# The adapter's metrics. Maps a request's path after the namespace to each object's value.
 VALUES = {
     "pods/*/load?labelSelector=app=pods&metricLabelSelector=q=a": {"pods-0": "10", "pods-1": "25001m"},
     "pods/*/load?labelSelector=app=silent": {"silent-0": "15"},
@@ -78,7 +78,7 @@ OTHER_NAMESPACE = {"describedObject": {"apiVersion": "v1", "kind": "Namespace", 
 QUEUE, BROKEN = metric("External", "Queue", "averageValue", True), metric("External", "broken", "value")
 IDLE = metric("External", "idle", "value")
 SELECTOR = "&LabelSelector{MatchLabels:map[string]string{q: a,},MatchExpressions:[]LabelSelectorRequirement{},}"
-# From two ready pods: the metrics, the new size, the current values, and the end of ScalingActive's message.
+# Each case starts with two ready pods: (metrics, expected replicas, expected current values, end of ScalingActive's message).
 CASES = {
     "pods": ([metric("Pods", "load", "averageValue", True)], 4, ["17500m"], "from pods metric load"),
     "silent": ([metric("Pods", "load", "averageValue")], 2, ["15"], "from pods metric load"),
@@ -115,7 +115,7 @@ def check_autoscalers(cluster):
         spec = {"replicas": 2, "selector": {"matchLabels": labels}, "template": template}
         admin.make(f"{APPS}/statefulsets", name, spec=spec)
     until("pods", lambda: all(one["status"].get("readyReplicas") == 2 for one in admin.items(f"{APPS}/statefulsets")))
-    # With no more pods, every later round decides as the first.
+    # A quota forbids new pods, so that every later round of an autoscaler decides as its first did.
     admin.make(f"{CORE}/resourcequotas", "full", spec={"hard": {"pods": "0"}})
     until("the quota", lambda: admin.must("GET", f"{CORE}/resourcequotas/full").get("status", {}).get("used"))
     for name, (metrics, *_) in CASES.items():

@@ -6,11 +6,11 @@ import json
 import os
 import re
 import ssl
-import subprocess
 import threading
 import time
 
 from ingress_cluster import eventually, run
+from testkit.processes import start_process
 
 ADDRESS = "10.9.9.1"
 NODE = "cp"
@@ -74,7 +74,7 @@ class Client:
         return self.must("POST", path, {**fields, "metadata": {"name": name, **fields.get("metadata", {})}})
 
 
-class Cluster:
+class KubeadmCluster:
     def __init__(self, folder, martlet, kubeadm):
         self.folder, self.martlet, self.programs = folder, martlet, os.path.dirname(kubeadm)
         self.processes = {}
@@ -105,8 +105,7 @@ class Cluster:
         return Client(self.write(f"{name}.pem", "".join(base64.b64decode(part).decode() for part in parts)))
 
     def start(self, name, *command):
-        with open(f"{self.folder}/{name}.log", "w") as log:
-            self.processes[name] = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.folder)
+        self.processes[name] = start_process(command, f"{self.folder}/{name}.log", cwd=self.folder)
 
     def start_part(self, name, is_ours, *more):
         """Starts the command of a static pod. Martlet takes a program's place by a link of its name."""

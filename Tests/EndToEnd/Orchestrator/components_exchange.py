@@ -11,7 +11,7 @@ from components_cluster import NODE, until
 CORE, APPS = "/api/v1/namespaces/swap", "/apis/apps/v1/namespaces/swap"
 KINDS = {"daemonsets": "numberReady", "statefulsets": "readyReplicas", "deployments": "readyReplicas"}
 MANAGER = "kube-controller-manager"
-# Everything here Go writes in another way than it is given.
+# A pod spec with values that Go serializes differently from how they are written here.
 POD = {
     "nodeName": NODE,
     "hostNetwork": False,
@@ -66,7 +66,7 @@ def identities(admin, paths):
 
 
 def check_exchange(cluster, programs, has_old_revisions=False):
-    """Each program takes over the workloads of those before it, and adds its own. None stands for the running one."""
+    """Each controller manager takes over its predecessors' workloads, and adds its own. None stands for the running manager."""
     admin = cluster.admin
     admin.make("/api/v1/namespaces", "swap")
     kept = [f"{CORE}/pods", f"{APPS}/replicasets"] + ([] if has_old_revisions else [f"{APPS}/controllerrevisions"])
@@ -87,7 +87,7 @@ def check_exchange(cluster, programs, has_old_revisions=False):
             admin.make(f"{APPS}/{kind}", labels["app"], spec={"selector": {"matchLabels": labels}, "template": template})
         settle(admin, 2 * turn + 1)
         if has_old_revisions:
-            # A pod from after a change that left the template alone.
+            # Replace the DaemonSet's pod, so that one pod dates from after a change that left the template alone.
             admin.must("DELETE", f"{CORE}/pods?labelSelector=app=daemonsets-{turn}&gracePeriodSeconds=0")
             until("a new pod", lambda: admin.items(f"{CORE}/pods?labelSelector=app=daemonsets-{turn}"))
         after = {one for one in identities(admin, kept) if one[0].split("-")[1] != str(turn)}

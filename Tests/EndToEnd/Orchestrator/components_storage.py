@@ -23,7 +23,7 @@ class Storage:
             self.admin.make("/api/v1/nodes", node, metadata=metadata, status={"capacity": room, "allocatable": room})
             drivers = [{"name": "few.example.com", "nodeID": node, "allocatable": {"count": 1}}]
             self.admin.make(f"{STORAGE}/csinodes", node, spec={"drivers": drivers})
-        # Early, so that every cache has them before the pods come.
+        # Create the CSIDrivers early, so that every cache has them before the first pod.
         for name, spec in [("plain", {"attachRequired": False}), ("small", {"storageCapacity": True})]:
             self.admin.make(f"{STORAGE}/csidrivers", f"{name}.example.com", spec=spec)
 
@@ -43,7 +43,7 @@ class Storage:
         self.admin.make(VOLUMES, name, metadata=metadata or {}, spec=spec)
 
     def provision(self, name, claim, **spec):
-        """As external-provisioner."""
+        """Creates the volume for a claim, as external-provisioner does."""
         reference = {key: claim["metadata"][key] for key in ("name", "namespace", "uid")}
         spec.update(storageClassName=claim["spec"]["storageClassName"], persistentVolumeReclaimPolicy="Delete")
         self.volume(
@@ -88,7 +88,7 @@ class Storage:
         return entry in (self.field(f"/api/v1/nodes/{node}", "status", "volumesAttached") or [])
 
     def attach(self, volume, node, driver=DRIVER):
-        """As external-attacher."""
+        """Waits for the volume's VolumeAttachment, and marks it attached as external-attacher does."""
         path = self.attachment(volume, node, driver)
         spec = until(f"an attachment of {volume} to {node}", lambda: self.field(path, "spec"))
         assert spec == {"attacher": driver, "nodeName": node, "source": {"persistentVolumeName": volume}}, spec
@@ -126,7 +126,7 @@ class Storage:
         self.detach("db", "a", meanwhile=lambda: self.admin.status(on_b) == 404)
         self.attach("db", "b")
 
-        # b loses power with the volume mounted.
+        # The node b loses power with the volume mounted.
         self.use("b", "db")
         self.pod("third", "db", nodeName="a")
         self.wait_for_event("third", "Multi-Attach")

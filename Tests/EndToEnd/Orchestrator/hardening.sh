@@ -3,7 +3,7 @@
 #
 #   hardening.sh MARTLET KUBECTL DATA-DIR POD
 #
-# A check that can't tell ends the script, so that a broken check never counts as a result.
+# A check whose result is unclear ends the script, so that a broken check never counts as a result.
 set -uo pipefail
 martlet=$1 data=$3 pod=$4
 kubectl=("$2" --kubeconfig "$data/kubeconfig")
@@ -24,7 +24,7 @@ status() { curl -sk -o /dev/null -w '%{http_code}' --max-time 30 "$@"; }
 pid() { cat "$data/run/$1"*.pid >/dev/null && basename "$data/run/$1"*.pid .pid | sed 's/.*\.//'; }
 arguments() { tr '\0' ' ' <"/proc/$(pid "$1")/cmdline"; }
 listeners() { ss -Hltnp | grep "pid=$(pid "$1")," | awk '{ print $4 }' | sort | xargs; }
-# Why an API server with these flags doesn't start. If it takes them, the reason is its data directory.
+# Prints why an API server with these flags doesn't start. If it accepts the flags, it fails on its data directory.
 refusal() { "$martlet" apiserver "$@" --data-dir /dev/null/data 2>&1; }
 
 check 1.1.11-1.1.12 '^700$' '^[0-7 ]+$' "$(modes "$data"/store/*)"

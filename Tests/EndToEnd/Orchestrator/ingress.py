@@ -18,7 +18,7 @@ import time
 
 import grpc
 import ingress_annotations
-from ingress_cluster import PATHS, POD, Cluster, api_connections, backend, eventually, rule, run
+from ingress_cluster import PATHS, POD, IngressCluster, api_connections, backend, eventually, rule, run
 from ingress_peers import MEGABYTE, Application, Client, Pod, curl, raw
 
 DEFAULT_MARK = "ingressclass.kubernetes.io/is-default-class"
@@ -587,7 +587,7 @@ def begin():
     return start_ingress()
 
 
-with Cluster(sys.argv[1]) as cluster:
+with IngressCluster(sys.argv[1]) as cluster:
     for flags in (
         ["--http-port", "70000"],
         ["--trusted-proxies", "10.0.0.0/33"],

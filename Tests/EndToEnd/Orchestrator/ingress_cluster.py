@@ -4,13 +4,18 @@ It must run in a network namespace of its own: it takes the usual ports, and giv
 """
 
 import base64
+import functools
 import http.client
 import json
 import pathlib
 import ssl
 import subprocess
+import sys
 import tempfile
-import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
+from testkit.processes import start_process, stop_processes
 
 PATHS = {
     "Ingress": "/apis/networking.k8s.io/v1/namespaces/default/ingresses",
@@ -27,22 +32,11 @@ PATHS = {
 }
 # Endpoints can't be in 127.0.0.0/8. All of this /24 is local.
 POD = "192.0.2.10"
+eventually = functools.partial(wait_until, seconds=60, tolerate=(OSError, http.client.HTTPException), interval=0.02)
 
 
 def run(*command):
     return subprocess.run([str(word) for word in command], check=True, capture_output=True).stdout
-
-
-def eventually(what, condition, seconds=60):
-    end, last = time.monotonic() + seconds, None
-    while time.monotonic() < end:
-        try:
-            if last := condition():
-                return last
-        except (OSError, http.client.HTTPException) as error:
-            last = error
-        time.sleep(0.02)
-    raise AssertionError(f"not within {seconds} s: {what} ({last!r})")
 
 
 def backend(service, port=80):
@@ -58,7 +52,7 @@ def api_connections(process):
     return sum(f"pid={process.pid}," in line for line in lines)
 
 
-class Cluster:
+class IngressCluster:
     def __init__(self, martlet):
         self.martlet, self.processes = martlet, []
         self.temporary = tempfile.TemporaryDirectory(prefix="martlet-ingress-")
@@ -109,21 +103,14 @@ class Cluster:
 
     def __exit__(self, failure, *_):
         for process in reversed(self.processes):
-            process.terminate()
-            try:
-                process.wait(20)
-            except subprocess.TimeoutExpired:
-                process.kill()
+            stop_processes(process, seconds=20)
             if failure:
                 print(f"--- {process.log.name}\n{process.log.read_text()[-3000:]}")
         self.temporary.cleanup()
 
     def start(self, name, *command):
         log = self.folder / f"{name}-{len(self.processes)}.log"
-        with log.open("w") as file:
-            process = subprocess.Popen(
-                [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=file, stderr=file
-            )
+        process = start_process([str(word) for word in command], log, stdin=subprocess.DEVNULL)
         process.log = log
         self.processes.append(process)
         return process

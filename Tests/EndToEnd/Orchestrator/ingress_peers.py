@@ -15,7 +15,7 @@ MEGABYTE = os.urandom(1 << 20)
 
 
 class Application(http.server.BaseHTTPRequestHandler):
-    """Describes the request that it got, unless the path asks for something else."""
+    """A pod's HTTP handler. It responds with a description of the request, unless the path selects another behavior."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -84,7 +84,7 @@ class Application(http.server.BaseHTTPRequestHandler):
                 b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s"
                 % (len(text), b"" if self.command == "HEAD" else text)
             )
-            # Without saying so, as after an idle time-out.
+            # Close without a `Connection: close` header, as a server does after an idle timeout.
             self.close_connection = self.path == "/then-close"
 
     do_GET = do_POST = do_HEAD = serve
@@ -101,7 +101,7 @@ class Pod(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def server_bind(self):
-        # The base class would ask the DNS for its name.
+        # The base class would look up the server's host name in the DNS.
         self.socket.bind(self.server_address)
 
     def handle_error(self, *_):
@@ -113,7 +113,7 @@ TRUSTING.check_hostname, TRUSTING.verify_mode = False, ssl.CERT_NONE
 
 
 class Client(http.client.HTTPConnection):
-    """Keeps its connection, and never repeats a request. `tls` may be the number of a port."""
+    """An HTTP client that keeps its connection, and never retries a request. `tls` may be a port number."""
 
     def __init__(self, host="web.test", tls=False):
         super().__init__(host, timeout=30)
@@ -142,7 +142,7 @@ class Client(http.client.HTTPConnection):
 
 
 def raw(text):
-    """All that the proxy says until it closes."""
+    """Sends these bytes to the Ingress, and returns all that it sends until it closes the connection."""
     with socket.create_connection(("127.0.0.1", 80), 30) as connection:
         connection.sendall(text)
         return connection.makefile("rb").read()

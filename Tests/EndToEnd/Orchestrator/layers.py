@@ -18,6 +18,10 @@ import tempfile
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
+from testkit.processes import kill_process
+
 START = time.time() - 60
 DIRECTORY = {"type": tarfile.DIRTYPE, "mode": 0o755}
 
@@ -143,7 +147,7 @@ def describe(root):
     facts = {}
     for path in [root, *root.rglob("*")]:
         info = path.lstat()
-        # A directory without an entry has the time of unpacking.
+        # A directory without an entry in the archive gets the time of unpacking, which isn't compared.
         modified = info.st_mtime_ns if info.st_mtime < START else None
         own = [stat.filemode(info.st_mode), info.st_uid, info.st_gid, info.st_rdev, modified]
         if path.is_symlink():
@@ -162,9 +166,7 @@ def compare(directory):
     os.mkdir("martlet")
     martlet_import("images.tar")
     ctr = ["ctr", "--address", directory + "/socket", "--connect-timeout", "60s", "images"]
-    while not os.path.exists("socket"):
-        assert time.time() < START + 240, "containerd didn't start"
-        time.sleep(0.05)
+    wait_until("containerd listens", lambda: os.path.exists("socket"), START + 240 - time.time(), interval=0.05)
     run(*ctr, "import", "images.tar")
     differences = []
     for name, layers in cases.items():
@@ -191,7 +193,7 @@ def compare(directory):
 def main():
     os.umask(0o022)
     with tempfile.TemporaryDirectory() as directory:
-        # In memory, because both sides sync after each layer.
+        # Work in a tmpfs, because Martlet and containerd both sync after each layer.
         run("mount", "-t", "tmpfs", "tmpfs", directory)
         os.chdir(directory)
         Path("config.toml").write_text(
@@ -203,8 +205,7 @@ def main():
         try:
             compare(directory)
         finally:
-            daemon.kill()
-            daemon.wait()
+            kill_process(daemon)
             run("umount", "--lazy", directory)
 
 

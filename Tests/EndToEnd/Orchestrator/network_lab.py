@@ -11,9 +11,11 @@ sockets belong to this process, so that hundreds of connections are tried at onc
 import contextlib
 import ctypes
 import errno
+import functools
 import http.client
 import json
 import os
+import pathlib
 import select
 import signal
 import socket
@@ -22,6 +24,10 @@ import struct
 import subprocess
 import sys
 import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
+from testkit.processes import start_process
 
 MARTLET, FOLDER = sys.argv[1:3]
 FAMILIES = sys.argv[3].split(",")
@@ -55,14 +61,7 @@ def route(v4, gateway, more=""):
 
 
 API = each("192.0.2.1")[0]
-
-
-def until(what, condition, seconds=60):
-    end = time.monotonic() + seconds
-    while not (result := condition()):
-        assert time.monotonic() < end, what() if callable(what) else what
-        time.sleep(0.02)
-    return result
+until = functools.partial(wait_until, seconds=60, interval=0.02)
 
 
 def ip(commands):
@@ -70,10 +69,7 @@ def ip(commands):
 
 
 def start(name, *arguments):
-    with open(f"{FOLDER}/{name}.log", "w") as log:
-        processes.append(
-            subprocess.Popen(
-                [MARTLET, *arguments], stdout=log, stderr=log, preexec_fn=lambda: libc.prctl(1, signal.SIGKILL)))
+    processes.append(start_process([MARTLET, *arguments], f"{FOLDER}/{name}.log", preexec_fn=lambda: libc.prctl(1, signal.SIGKILL)))
     return processes[-1]
 
 

@@ -9,6 +9,8 @@ failed.
 import base64
 import concurrent.futures
 import datetime
+import functools
+import pathlib
 import socket
 import sys
 import threading
@@ -19,7 +21,11 @@ from kubernetes import client, config, dynamic, watch
 from kubernetes.client.rest import ApiException
 from kubernetes.stream import portforward, stream
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.polling import wait_until
+
 CHECKS = []
+until = functools.partial(wait_until, seconds=120, interval=0.1)
 
 
 def check(function):
@@ -41,16 +47,6 @@ class Place:
     def stream(self, method, *arguments, **options):
         core = client.CoreV1Api(client.ApiClient())
         return stream(getattr(core, method), *arguments, self.name, **options)
-
-
-def until(what, condition, seconds=120):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        found = condition()
-        if found:
-            return found
-        time.sleep(0.1)
-    raise AssertionError(f"this did not come true: {what}")
 
 
 def refused(status, call, *arguments, **options):

@@ -1,6 +1,6 @@
 """What the scripts here share: stubs generated from the project's own .proto files, and calls shown as text."""
 
-import os
+import pathlib
 import queue
 import subprocess
 import sys
@@ -9,8 +9,10 @@ import tempfile
 import grpc
 from google.protobuf import text_format
 
-PROTOS = os.path.join(
-    os.path.dirname(os.path.realpath(__file__)), "../../../../../Sources/Shared/EtcdProto/Protos")
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.paths import ROOT
+
+PROTOS = str(ROOT / "Sources/Shared/EtcdProto/Protos")
 
 
 def _generate():

@@ -1,11 +1,11 @@
 """Calls, and their answers with what may differ masked."""
 
 import json
-import time
 
 from google.protobuf import json_format
 
 from store_client import Client, grpc, rpc
+from testkit.polling import wait_until
 
 
 class Surface:
@@ -74,11 +74,7 @@ class Surface:
                 return
 
     def wait_until(self, condition, seconds=10):
-        end = time.time() + seconds
-        while not condition():
-            if time.time() > end:
-                raise TimeoutError("the condition didn't become true")
-            time.sleep(0.02)
+        wait_until("the condition is true", condition, seconds, interval=0.02, error=TimeoutError)
 
 
 def shown(message, mask=()):

@@ -35,7 +35,7 @@ def denies(host: Host, user: str) -> bool:
 
 
 def deny(host: Host, user: str) -> str:
-    """Writes an AuthorizationConfiguration whose webhook is down, and is asked about one user."""
+    """Writes an AuthorizationConfiguration that sends one user's requests to a webhook that is down."""
     kubeconfig, file = host.machine.disk / "webhook", host.machine.disk / "authorization"
     kubeconfig.write_text("clusters: [{cluster: {server: 'http://127.0.0.1:1'}}]")
     file.write_text(f"""
@@ -65,7 +65,7 @@ class SharedAccess(Case):
         old = new_token(a)
         flags = [f"--authorization-config={deny(b, 'ann')}", "--service-account-signing-algorithm=RS256"]
         flags += [f"--service-account-issuer={ISSUER}", f"--service-account-jwks-uri={KEYS_URL}"]
-        # The first machine runs already, and the third comes later.
+        # Only b gets the flags. They must reach a, which runs already, and c, which joins later.
         for host, own in (b, flags), (c, []):
             host.launch([*a.join_command("--control-plane"), "--no-node", *own]).wait_for_text(CLUSTER_READY)
         new = new_token(a)

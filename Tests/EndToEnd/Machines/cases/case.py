@@ -7,7 +7,7 @@ from typing import Callable, ClassVar, TypeVar
 import images
 import shop
 from api import API, APIError, is_ready, manifest
-from cluster import SHORT_TIMEOUTS, Build, Cluster
+from cluster import SHORT_TIMEOUTS, Build, MachineCluster
 from harness import Machine, Site, wait_until
 from harness.init import HIDDEN
 
@@ -25,14 +25,14 @@ class Case(unittest.TestCase):
     maxDiff = None
     build: ClassVar[Build]
     site: ClassVar[Site]
-    cluster: ClassVar[Cluster]
+    cluster: ClassVar[MachineCluster]
     # Of the site's network.
     families: ClassVar[tuple[int, ...]] = (4,)
 
     @classmethod
     def setUpClass(cls) -> None:
         cls.site = cls.enterClassContext(Site(cls.families))
-        cls.cluster = Cluster(cls.site, cls.build, SHORT_TIMEOUTS)
+        cls.cluster = MachineCluster(cls.site, cls.build, SHORT_TIMEOUTS)
 
     def assert_no_traces(self, machine: Machine, before: dict[str, set[str]]) -> None:
         def added() -> dict[str, set[str]]:

@@ -16,7 +16,7 @@ from .case import NAMESPACE, Case, ask, run_back
 from .encryption import encrypt, password, put_secret
 
 CA_FILES = ("pki/ca.crt", "pki/etcd/ca.crt", "pki/front-proxy/ca.crt")
-# In place of an HTTP status.
+# Stands for the HTTP status when the TLS handshake fails.
 NO_HANDSHAKE = 0
 
 
@@ -44,7 +44,7 @@ class Credentials:
         }
 
     def at_api(self, host: Host) -> list[int]:
-        """The statuses for certificate, token and session."""
+        """Returns the API server's HTTP statuses for the certificate, the token and the session."""
         ways = (("", {}), ("", self._token), ("/ui", self._session))
         return [self._status(host, 6443, f"{prefix}/api/v1/secrets", headers) for prefix, headers in ways]
 
@@ -60,7 +60,7 @@ class Credentials:
     def _request(
         self, host: Host, port: int, path: str, headers: dict[str, str], body: str | None = None
     ) -> http.client.HTTPResponse:
-        # With today's CA, so that only the server can be the one that refuses.
+        # Trust the cluster's current CA, so that a failed handshake is always the server's refusal.
         tls = ssl.create_default_context(cafile=host.data / "pki/ca.crt")
         tls.check_hostname = False
         if not headers:
@@ -116,12 +116,12 @@ class Rotation(Case):
             ((_, pid),) = host.containers()
             mounted = f"/proc/{pid}/root/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
             self.assertEqual(host.machine.run(["cat", mounted]).output, text(a, "pki/ca.crt"))
-        # The worker's proxy still hears of new Services.
+        # The worker's proxy still gets new Services.
         run_back(a.api, "later", "w", 30083)
         ask(w.address, 30083)
         encrypt(b, "rotate-keys")
 
-        # Its saved command has the former CA's hash.
+        # The worker's saved join command has the former CA's hash.
         w.stop(signal.SIGTERM)
         w.launch(w.joined_by).wait_for_text(NODE_READY)
         x = self.cluster.join_worker(self.cluster.install("x"))

@@ -15,7 +15,7 @@ NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
 
 
 def after_mounts(script):
-    """A prefix for a command that alone sees what `script` mounts."""
+    """Returns a command prefix that runs `script`, and then the command, in a private mount namespace."""
     return ["unshare", "--mount", "sh", "-ec", f'{script}; exec "$@"', "-"]
 
 
@@ -57,7 +57,7 @@ class DoctorCase(Case):
         return findings
 
     def expect(self, host, command, *reasons, saying="", prefix=()):
-        """Waits for all these reasons; without any, until all is ok."""
+        """Waits until the doctor reports all `reasons`, or, if none is given, until all its checks pass."""
 
         def is_found():
             findings = self.doctor(host, *command.split(), prefix=prefix)
@@ -69,7 +69,7 @@ class DoctorCase(Case):
         wait_until(f"doctor {command} finds {reasons}", is_found, 60, (Failure,))
 
     def as_nobody(self, host):
-        """The reasons by check, for a user who can't enter the data directory."""
+        """Runs the doctor as a user who can't enter the data directory, and returns each check's reason."""
         copy = after_mounts("mount -t tmpfs none /mnt; touch /mnt/martlet; mount --bind bin/martlet /mnt/martlet")
         findings = self.doctor(host, prefix=[*copy, *NOBODY, "env", "PATH=/mnt:/usr/bin"])
         return {each["check"]: each.get("reason") for each in findings}
@@ -198,7 +198,7 @@ class DoctorInCluster(DoctorCase):
             with dropping(self.worker, "prerouting", f"iifname martlet0 {match}"):
                 self.assertEqual([each.get("reason") for each in self.doctor(self.worker, "service")], [reason])
         switch = "/proc/sys/net/ipv4/ip_forward"
-        # The agent would turn a writable switch on again.
+        # Mount the setting read-only, or the node agent would enable forwarding again.
         with changed(self.worker, f"echo 0 >off; mount --bind -o ro off {switch}", f"umount {switch}"):
             self.expect(self.worker, "firewall", "ForwardingOff")
 

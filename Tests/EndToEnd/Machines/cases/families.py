@@ -1,4 +1,4 @@
-"""Clusters with IPv6 alone and with both families: two control-plane machines and a worker, and all ways to a pod."""
+"""IPv6-only and dual-stack clusters of two control-plane machines and a worker, and all network paths to a pod."""
 
 import signal
 from ipaddress import ip_address
@@ -19,7 +19,7 @@ def versions(addresses):
 
 
 class PodCase(Case):
-    """A pod on each node, named after it. `first` is the machine that is asked."""
+    """Each node runs a pod that has the node's name. API requests go to the machine `first`."""
 
     @classmethod
     def setUpClass(cls):
@@ -28,7 +28,7 @@ class PodCase(Case):
 
     @classmethod
     def run_pods(cls, *nodes):
-        """The Service `back` leads to the last one."""
+        """Runs a pod on each node. The Service `back` selects the last node's pod."""
         api = cls.first.api
         shop.make_namespace(api, NAMESPACE)
         for node in nodes:
@@ -70,7 +70,7 @@ class PodCase(Case):
 
 class IPv6Alone(PodCase):
     families = (6,)
-    # Of the first machine alone.
+    # Flags that only the first machine gets.
     flags = ()
 
     @classmethod

@@ -14,14 +14,14 @@ class IngressSockets(Case):
     def publish(self, host: Host) -> None:
         self.assert_ports_are_free(host)
         host.api.apply(shop.ingress("site", "default", shop.HOST_NAME, "site", "site"))
-        # The record is written after the supervisor has got the sockets.
+        # The Node lists the ports as held only after the supervisor has received the sockets.
         wait_until("the ports are open", lambda: self.holds_ports(host))
 
     def holds_ports(self, host: Host) -> bool:
         return "80=held,443=held" in str(host.api.items("Node"))
 
     def assert_connections_wait(self, host: Host) -> None:
-        # While the supervisor is suspended, it starts no successor.
+        # A suspended supervisor doesn't restart the Ingress.
         supervisors = host.part("up")
         self.assertTrue(supervisors)
         for pid in supervisors:

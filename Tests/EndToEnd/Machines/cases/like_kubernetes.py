@@ -73,7 +73,7 @@ class LikeKubernetes(Case):
         read = f"cd /pods/{agent}/../{uid}/volumes; cat *~local-volume/{volume}/f *~empty-dir/*/f *~configmap/settings/f"
         self.assertEqual(self.shell(read, "agent").split(), ["data", "disk", "memory", "settings"])
 
-        # The pod as an earlier release leaves it.
+        # Remove the pod's kubelet-style volume folder, which an earlier release didn't create.
         self.host.stop(signal.SIGTERM)
         self.shell(f"cd {PODS}/{uid}/volumes; umount *~[lec]*/*; rmdir */* * ../volumes; rm {self.host.data}/*/pods/{uid}/kubelet-folder")
         self.host.up()

@@ -97,7 +97,7 @@ class Monitoring(Case):
     def test_queries_to_both_name_servers_are_counted(self) -> None:
         script = "for i in $(seq 40); do nslookup -type=srv none.default.svc.cluster.local; done; true"
         self.host.kubectl("exec", "-n", NAMESPACE, "client", "--", "sh", "-c", script)
-        # A client that has waited too long asks again.
+        # nslookup repeats a slow query, so there may be more than 40.
         for selector in "coredns_dns_requests_total type=SRV proto=udp", "coredns_dns_responses_total rcode=NXDOMAIN":
             self.wait_for("kubelet", selector, lambda count: 40 <= (count or 0) < 80)
         self.wait_for("kubelet", "coredns_dns_requests_total type=SRV server=dns")

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 import shop
-from cluster import NODE_READY, Cluster, Host
+from cluster import NODE_READY, Host, MachineCluster
 from harness import Site, wait_until
 from harness.machine import ip
 
@@ -18,7 +18,7 @@ VXLAN_HEADER = r"\010\0\0\0\0\115\124\0"
 
 
 class Cloud(PodPaths):
-    """A switch that drops foreign source addresses."""
+    """The machines' switch drops packets with foreign source addresses, as a cloud's network does."""
 
     @classmethod
     def switch(cls, *rules, carries_pods=False):
@@ -131,7 +131,7 @@ while True: raw.sendto(bytes([0, 0, 255, 255]) + bytes(16), ("{self.pod_address(
         self.assertNotIn("martlet0-vx", traces(self.b.machine)["links"])
 
     def test_a_second_cluster_on_the_network_stays_apart(self):
-        other = Cluster(self.site, self.build)
+        other = MachineCluster(self.site, self.build)
         other.found(other.install("c"))
         other.join_worker(other.install("d"))
         self.wait_for_paths(*other.hosts, state="up", transport="vxlan")
@@ -147,7 +147,7 @@ while True: raw.sendto(bytes([0, 0, 255, 255]) + bytes(16), ("{self.pod_address(
 
 
 class TwoSubnets(PodPaths):
-    """A router between the machines, which knows no pods."""
+    """A router without routes to pods separates the machines."""
 
     @classmethod
     def setUpClass(cls):

@@ -130,7 +130,7 @@ class OwnResolver(Case):
         for part in "up", "node", "dns":
             for pid in self.host.part(part):
                 self.machine.run(["sh", "-c", f"kill -9 {pid}"], check=False)
-        # As if `up` had been killed between starting a part and recording it.
+        # As if `martlet up` had been killed between starting a component and writing its pid file.
         (record,) = Path(self.host.data).glob("run/ingress-*.pid")
         record.unlink()
         self.host.martlet("down", "--data-dir", self.host.data)

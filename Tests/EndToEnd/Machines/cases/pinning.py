@@ -1,4 +1,4 @@
-"""What a joining machine believes of a CA bundle, of which --ca-cert-hash covers only the first key."""
+"""Which CAs of a bundle a joining machine trusts. --ca-cert-hash covers only the first CA's key."""
 
 import base64
 import hashlib

@@ -1,4 +1,4 @@
-"""What the cases about the pod network share: a pod on each machine, and the ways to it."""
+"""The base class of the cases about the pod network: a pod on each machine, and checks of the network paths to it."""
 
 import json
 import subprocess
@@ -17,7 +17,7 @@ def nft_outside(script):
 
 
 class PodPaths(Case):
-    """Each machine has a pod and a NodePort Service with its own name. The first has the pod `client`, too."""
+    """Each machine has a pod and a NodePort Service with the machine's name. The first machine also has the pod `client`."""
 
     @classmethod
     def deploy(cls):
@@ -62,7 +62,7 @@ class PodPaths(Case):
         wait_until(f"{reason} says {text}", is_there, 60)
 
     def assert_traffic(self, seconds=30):
-        """Large answers from every pod: to pods and machines, by address, by DNS and Service, and by node port."""
+        """Fetches large responses from every pod, from pods and from machines: by address, by DNS and Service, and by node port."""
         hosts = self.cluster.hosts
         addresses = [url_host(self.pod_address(host.name)) for host in hosts]
 

@@ -1,4 +1,4 @@
-"""The test machines themselves."""
+"""Tests of the test machines' own power switch."""
 
 from .case import Case, quick
 

@@ -1,4 +1,4 @@
-"""What `martlet up` makes of the machine's networks: ranges that collide, a firewall, a NAT."""
+"""How `martlet up` handles the machine's networks: address ranges that collide, a firewall, a NAT."""
 
 import json
 import signal
@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import images
-from cluster import CLUSTER_READY, NODE_READY, Cluster, Host
+from cluster import CLUSTER_READY, NODE_READY, Host, MachineCluster
 from harness import Site
 
 from .case import NAMESPACE, Case, quick, traces
@@ -18,12 +18,12 @@ def network(host):
 
 
 class Ranges(Case):
-    """The LAN lies in the usual service range."""
+    """The LAN lies in the default service range."""
 
     @classmethod
     def setUpClass(cls):
         cls.site = cls.enterClassContext(Site(prefix="10.100.0"))
-        cls.cluster = Cluster(cls.site, cls.build)
+        cls.cluster = MachineCluster(cls.site, cls.build)
         cls.first = cls.cluster.install("first")
         for route in "0.0.0.0/1", "10.244.7.0/24 table 52", "172.30.0.0/24":
             cls.first.machine.run(["ip", "route", "add", *route.split(), "via", cls.site.network.gateway])
@@ -133,7 +133,7 @@ class ExternalAddresses(PodCase):
         external = {first: "198.51.100.1", worker: "198.51.100.2"}
         inward = "".join(f"ip daddr {address} dnat to {host.address};" for host, address in external.items())
         outward = "".join(f"ip saddr {host.address} snat to {address};" for host, address in external.items())
-        # The outside is the router. It doesn't lead a machine back to itself.
+        # The test's own network namespace is the NAT router. It has no hairpin NAT: a machine can't reach its own external address.
         rules = f"""table ip cloud {{
             chain in {{ type nat hook prerouting priority -100; {inward} }}
             chain out {{ type nat hook postrouting priority 100; {outward} }}

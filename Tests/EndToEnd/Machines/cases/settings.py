@@ -42,7 +42,7 @@ class Settings(Case):
     def test_a_dead_name_server_is_avoided_and_answers_are_cached(self):
         found = self.in_pod("for n in $(seq 20); do nslookup -type=A new$n.test; nslookup -type=A same.test; done")
         self.assertEqual(found.count("127.0.0.3"), 40, found)
-        # Each of the node's two DNS processes finds out by itself, and the client may repeat a slow query.
+        # Each of the node's two DNS processes detects the dead server by itself, and the client may repeat a slow query.
         self.assertIn(self.upstream.text.count("127.0.0.2 new"), range(1, 5))
         self.assertIn(self.upstream.text.count("127.0.0.3 same"), range(1, 5))
 

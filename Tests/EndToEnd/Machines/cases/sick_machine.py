@@ -117,7 +117,7 @@ class SickMachine(Case):
         self.assertRegex(refused.text, "node-client.crt expired on .* 'martlet token create --print-join-command'")
         worker.launch(self.host.join_command()).wait_for_text(NODE_READY)
 
-        # Nor does a lost CA let the worker slip into another cluster.
+        # A worker that has lost its CA file must still refuse to join another cluster.
         worker.stop(signal.SIGTERM)
         certificate.with_name("ca.crt").unlink()
         other = self.cluster.install("other")

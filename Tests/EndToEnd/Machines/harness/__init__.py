@@ -11,10 +11,15 @@
         a.power_on(site.new_address())
 """
 
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from testkit.polling import Failure, wait_until
+
 from .machine import CommandFailed, Machine, Outcome, Process, url_host
 from .outside import go_outside, scratch
 from .site import Site
-from .waiting import Failure, wait_until
 
 __all__ = [
     "CommandFailed", "Failure", "Machine", "Outcome", "Process", "Site", "go_outside", "scratch", "url_host",

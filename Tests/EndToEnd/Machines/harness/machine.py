@@ -16,10 +16,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Mapping, Sequence
 
+from testkit.polling import Failure, wait_until
+
 from . import cgroups
 from .init import LARGEST_MESSAGE
 from .outside import scratch
-from .waiting import Failure, wait_until
 
 Command = Sequence[str | Path]
 

@@ -1,4 +1,4 @@
-"""The steps of stock_machines.py. Each raises where it fails. Any selection works, in this order."""
+"""The steps of stock_machines.py. A step fails by raising an exception. Any subset of them works, in this order."""
 
 from . import confinement, containerd, firewalls, huge_pages, nfs, resources, starts
 from .bench import Bench
@@ -6,7 +6,7 @@ from .lan import serve_lan
 from .paths import check_paths
 from .virtual_machine import VirtualMachine
 
-# With the whole cluster in the virtual machine.
+# Steps with the whole cluster in the virtual machine.
 STEPS_ALONE = {"up": starts.up, "doctor": starts.doctor, "clock": starts.clock}
 STEPS = {
     "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,

@@ -1,13 +1,12 @@
 """The virtual machine in a cluster: as a worker beside a test machine with the control plane, or alone."""
 
-import itertools
+import functools
 import json
 import shlex
 import shutil
 import subprocess
-import time
 from pathlib import Path
-from typing import Any, Callable, TypeVar
+from typing import Any
 
 import logs
 import shop
@@ -18,21 +17,16 @@ from images import REPOSITORY
 
 from .virtual_machine import VirtualMachine
 
-T = TypeVar("T")
 NAMESPACE = "default"
 DATA = "/var/lib/martlet"
 BOX, OUTSIDE = VirtualMachine.NAME, "outside"
 HOST_PORT = 8081
 NODE_PORTS = {"near": 30080, "far": 30081}
-# Answers with its name, and at /large with many packets of full size.
+# A pod's web server. It serves the pod's name, and at /large a file that takes many full-size packets.
 SERVER = """trap 'exit 0' TERM; mkdir /www; hostname >/www/index.html; head -c 200000 /dev/zero >/www/large
 httpd -f -p 8080 -h /www & wait"""
-
-
-def eventually(what: str, condition: Callable[[], T | None], seconds: float = 600) -> T:
-    """Emulation is slow, so timeouts are long, and the machine is asked seldom."""
-    pauses = itertools.chain([0], itertools.repeat(3))
-    return wait_until(what, lambda: time.sleep(next(pauses)) or condition(), seconds, (Failure,))
+# Emulation is slow, so the timeout is long, and the virtual machine is polled seldom.
+eventually = functools.partial(wait_until, seconds=600, tolerate=(Failure,), interval=3)
 
 
 def expect(what: str, found: object, wanted: object) -> bool:
@@ -43,7 +37,7 @@ def expect(what: str, found: object, wanted: object) -> bool:
 
 def pod(name: str, script: str = SERVER, node: str = BOX, restart: str = "Always", **fields: Any) -> Object:
     container = {"name": "c", "image": "busybox", "imagePullPolicy": "Never", "command": ["sh", "-c", script], **fields}
-    # A slow boot must not cost the pods their place.
+    # The pod tolerates all taints, so that a slow boot doesn't evict it.
     spec = {"nodeName": node, "containers": [container], "restartPolicy": restart, "tolerations": [{"operator": "Exists"}]}
     result = manifest("Pod", name, NAMESPACE, spec=spec)
     result["metadata"]["labels"] = {"app": name}
@@ -88,7 +82,7 @@ class Bench:
         self._is_prepared = True
 
     def _deploy(self) -> None:
-        """`client` and `near` run on the virtual machine, `far` on the other one."""
+        """Starts the pods `client` and `near` on the virtual machine, and `far` on the test machine if there is one."""
         shop.make_namespace(self.api, NAMESPACE)
         port = {"name": "http", "containerPort": 8080}
         pods = [pod("client", ports=[port]), pod("near", ports=[port | {"hostPort": HOST_PORT}])]
@@ -105,7 +99,7 @@ class Bench:
             self.wait_for_pod(one["metadata"]["name"])
 
     def start(self, *flags: str) -> str:
-        """Starts the virtual machine's service, or restarts it with other flags. Returns what the operator reads."""
+        """Starts the virtual machine's service, or restarts it with other flags. Returns the command's output."""
         return self.vm.run(shlex.join([*self._command, "--service", *self._flags, *flags]), seconds=1800)
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Steps with somebody else's firewall. Docker comes while Martlet runs, the others before it starts. All end with it down."""
+"""Steps with another program's firewall. Docker starts while Martlet runs, the others before it. Each ends with its firewall off."""
 
 import re
 
@@ -26,9 +26,9 @@ def docker(bench: Bench) -> str:
 
 
 def _firewall(bench: Bench, program: str, enable: str, reload: str, disable: str) -> str:
-    """`enable` opens SSH and the Ingress' port for clients. All other ports are opened by what Martlet prints."""
+    """`enable` opens SSH and the Ingress' port for clients. All other ports are opened by the commands that Martlet prints."""
     def reached_from() -> list[str]:
-        """Of a server on the machine that is none of Martlet's business."""
+        """Returns the places that can reach a server on the machine that doesn't belong to Martlet."""
         command = get(f"{bench.vm.ADDRESS}:9999/hostname")
         return [place for place in (BOX, LAN, "client", "far") if ask(bench, place, [command]) == [bench.vm.NAME]]
 

@@ -1,4 +1,4 @@
-"""What the machines find at their gateway: a name server and a web server."""
+"""The name server and the web server at the machines' gateway."""
 
 import http.server
 import socket
@@ -17,7 +17,7 @@ NAME = "www.office.example"
 
 
 def serve_lan(site: Site, package: Path) -> None:
-    """Serves files to install, and at other paths the client's address. Also makes the virtual machine's port."""
+    """Serves files to install, and at other paths the client's address. Also creates the virtual machine's port on the bridge."""
     gateway = site.network.gateway
     pause = scratch() / "pause"
     script = REPOSITORY / "Scripts/prepare/make-busybox-image"

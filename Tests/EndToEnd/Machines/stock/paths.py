@@ -26,7 +26,7 @@ def ask(bench: Bench, place: str, commands: list[str]) -> list[str]:
 
 
 def _paths(bench: Bench) -> dict[str, list[tuple[str, str, str]]]:
-    """By where they begin: name, command and the right answer."""
+    """Maps each origin to its network paths, as (name, command, expected output)."""
     box = bench.vm.ADDRESS
     services = {item["metadata"]["name"]: item["spec"]["clusterIP"] for item in bench.api.items("Service")}
     pods = {name: f"{bench.status(name).get('podIP')}:8080" for name in NODE_PORTS if name in services}
@@ -59,7 +59,7 @@ def _paths(bench: Bench) -> dict[str, list[tuple[str, str, str]]]:
 
 
 def check_paths(bench: Bench, seconds: float = 180) -> str:
-    """Waits until all paths work in the same round, and the nodes say so."""
+    """Waits until all network paths work in the same round, and the nodes report that they do."""
     def works() -> str:
         paths = _paths(bench)
         wrong = [
@@ -75,7 +75,7 @@ def check_paths(bench: Bench, seconds: float = 180) -> str:
             raise Failure("".join(f"\n  {line}" for line in wrong))
         return f"{sum(map(len, paths.values()))} paths"
 
-    note = eventually("all paths work", works, seconds)
+    note = eventually("all paths work", works, seconds=seconds)
     if not bench.outside:
         return note
     way = "vxlan" if "-vx" in bench.vm.run(f"ip route get {bench.status('far')['podIP']}") else "routes"

@@ -14,7 +14,7 @@ def _both(cpu: str, memory: str) -> dict[str, dict[str, str]]:
 
 
 def _hold(mebibytes: int) -> str:
-    """Fills a buffer, and waits for a reader that never reads."""
+    """Returns a shell command that holds this much memory: dd fills a buffer, and blocks on a pipe that is never read."""
     return f"dd if=/dev/zero bs={mebibytes}M count=1 | sleep 9999"
 
 
@@ -50,7 +50,7 @@ def limits(bench: Bench) -> None:
 
 
 def terminals(bench: Bench) -> None:
-    """Versions of crun differ in how they pass a terminal, and in what they make of a seccomp profile."""
+    """Versions of crun differ in how they pass a terminal, and in how they apply a seccomp profile."""
     confined = {"seccompProfile": {"type": "RuntimeDefault"}}
     bench.api.apply(pod("tty", "test -t 0 && ! unshare -U true", restart="Never", tty=True, securityContext=confined))
     bench.wait_for_pod("tty", "Succeeded")
@@ -61,7 +61,7 @@ def terminals(bench: Bench) -> None:
 
 
 def part_scores(bench: Bench) -> dict[str, set[int]]:
-    """By the subcommands of the running `martlet` processes."""
+    """Returns the OOM score adjustments of the running `martlet` processes, by subcommand."""
     found: dict[str, set[int]] = {}
     for score, part in re.findall(r"^ *(-?\d+) \S*martlet (\S+)", bench.vm.run("ps -eo oomadj,args"), re.MULTILINE):
         found.setdefault(part, set()).add(int(score))
@@ -97,7 +97,7 @@ def reservations(bench: Bench) -> None:
         found = bench.api.get("Node", BOX)["status"]["allocatable"]
         return expect("allocatable", (found["cpu"], found["memory"]), ("750m", "300Mi"))
 
-    # That leaves 400 MiB, of which 100 are the eviction threshold.
+    # The reservations leave 400 MiB, of which 100 are the eviction threshold.
     bench.start(
         f"--system-reserved=cpu=150m,memory={total - (900 << 10)}Ki,pid=1000", "--kube-reserved=cpu=100m,memory=500Mi",
         "--pod-max-pids=40",

@@ -10,7 +10,7 @@ from .resources import part_scores
 
 def _is_back(bench: Bench) -> str:
     boot = bench.vm.run("cat /proc/sys/kernel/random/boot_id")
-    eventually("the service is active", lambda: bench.vm.run("systemctl is-active martlet"), 1800)
+    eventually("the service is active", lambda: bench.vm.run("systemctl is-active martlet"), seconds=1800)
     eventually("the node reports this boot", lambda: bench.api.get("Node", BOX)["status"]["nodeInfo"]["bootID"] == boot)
     expect("the service's restarts", bench.vm.run("systemctl show --value -p NRestarts martlet"), "0")
     return check_paths(bench, 600)

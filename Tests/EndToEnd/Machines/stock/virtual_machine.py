@@ -8,10 +8,10 @@ from harness import CommandFailed, Failure, cgroups, scratch, wait_until
 
 
 class VirtualMachine:
-    # As make-vm configures it.
+    # These settings match those of make-vm.
     NAME = "box"
     ADDRESS = "198.51.100.50"
-    # Its port on the site's bridge.
+    # The virtual machine's port on the site's bridge.
     TAP = "tap0"
 
     def __init__(self, folder: Path) -> None:
@@ -19,12 +19,12 @@ class VirtualMachine:
         # All commands share one connection: a login takes seconds.
         self.control_socket = scratch() / "ssh.socket"
         self._qemu: subprocess.Popen[bytes] | None = None
-        # It competes for the processors as the run's other machines do.
+        # In this cgroup, QEMU competes for the processors as the run's test machines do.
         self._cgroup = f"{scratch().name}/{folder.name}"
         cgroups.create(self._cgroup)
 
     def erase(self) -> None:
-        """Forgets all writes to the disk."""
+        """Discards all writes to the disk."""
         subprocess.run("qemu-img create -q -f qcow2 -F raw -b base.img disk.qcow2".split(), cwd=self.folder, check=True)
         (self.folder / "commands.log").write_text("")
 
@@ -43,7 +43,7 @@ class VirtualMachine:
             raise Failure(f"QEMU ended with {qemu.poll()}: see {self.folder}/console.log")
 
     def lose_power(self) -> None:
-        """What the guest's kernel has not written is lost."""
+        """Cuts the power. Data that the guest's kernel hasn't written to the disk is lost."""
         if self._qemu:
             self._qemu.kill()
             self._qemu.wait()

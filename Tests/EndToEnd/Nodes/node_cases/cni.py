@@ -1,5 +1,6 @@
 """Pods that Debian's CNI plug-ins connect."""
 
+import functools
 import json
 import signal
 from pathlib import Path
@@ -14,10 +15,7 @@ CONFIGURATION = "/etc/cni/net.d/pods.conflist"
 CAPABILITIES = ("portMappings", "bandwidth", "io.kubernetes.cri.pod-annotations")
 RECORDER = {"type": "recorder", "capabilities": dict.fromkeys(CAPABILITIES, True)}
 REFUSAL = """echo '{"code": 11, "msg": "the daemon is down"}'; exit 1"""
-
-
-def eventually(what, condition):
-    return wait_until(what, condition, tolerate=(Failure, KeyError, IndexError))
+eventually = functools.partial(wait_until, tolerate=(Failure, KeyError, IndexError))
 
 
 def calls(node, command):

@@ -17,7 +17,7 @@ REGISTRY = "127.0.0.1:5000"
 
 
 def start_registry(node, *repositories):
-    """Each repository gets another image. The password is "secret"."""
+    """Starts a registry, and pushes a different image to each repository. The password is "secret"."""
     hashed = subprocess.check_output([sys.executable, "-Wignore", "-c", "import crypt; print(crypt.crypt("
                                       "'secret', crypt.mksalt(crypt.METHOD_BLOWFISH, rounds=16)))"], text=True)
     node.write("/run/users", f"user:{hashed}")
@@ -27,7 +27,7 @@ def start_registry(node, *repositories):
     program = images.REPOSITORY / ".cache/peers/docker-registry"
     node.registry = node.machine.start([program, "serve", "/run/registry.yaml"], "registry")
     node.registry.wait_for_text("listening on")
-    push = images.REPOSITORY / "Tests/Integration/ConformanceTests/Orchestrator/Clients/push-image.py"
+    push = images.REPOSITORY / "Tests/EndToEnd/Orchestrator/push-image.py"
     return [node.sh(f"python3 {push} {images.layout('front', number)} {REGISTRY} {name} 1 user secret").strip()
             for number, name in enumerate(repositories)]
 
@@ -47,7 +47,7 @@ class Containerd(NodeCase):
         node.containerd.wait()
 
     def traces(self, node):
-        """Of pods, on the machine."""
+        """Returns the traces that pods have left on the machine: processes, links, CNI files, mounts and nftables tables."""
         text = node.sh("ps -eo args; ip link; ls /etc/cni/net.d /usr/lib/cni/*; cat /proc/self/mountinfo; nft list tables")
         words = ["sleep 100000", "martlet0", "00-martlet", "cni/martlet", "/volumes/", "hostports"]
         return [word for word in words if word in text]
@@ -68,7 +68,7 @@ class Containerd(NodeCase):
             node.machine.kill(pid)
         self.wait_until_not_ready(node, "container runtime is down")
         node.start()
-        # containerd 2 loses the code.
+        # containerd 2 loses the exit code, and reports 255.
         self.wait_for_pod("ends", lambda pod: first(pod)["state"]["terminated"]["exitCode"] in (137, 255))
         self.assertEqual(self.wait_for_pod("stays")["status"]["containerStatuses"], before["containerStatuses"])
         self.assertEqual(self.exec("stays", "hostname -i").strip(), before["podIP"])
@@ -145,7 +145,7 @@ class Containerd(NodeCase):
             node.service.wait()
             self.assertEqual(self.traces(node), [])
             node.start()
-        # It exits with 0 on its signal, but has not done its work.
+        # The container exits with 0 on SIGTERM, but hasn't finished its work, so it must be reported as killed.
         self.wait_for_pod("job", lambda pod: first(pod)["state"]["terminated"]["exitCode"] == 143)
         self.delete_pod("web")
         wait_until("containerd has nothing", lambda: not node.sh("ctr -n k8s.io containers list -q"))
@@ -204,7 +204,7 @@ class Containerd(NodeCase):
     @only("containerd")
     def test_newer_features_work_or_are_refused_as_the_node_says(self):
         node = self.own_node()
-        # With the test machine's own boot id over /proc, runc can't mount another one in a user namespace.
+        # While the test machine's boot ID is mounted over /proc, runc can't mount a new /proc in a user namespace.
         node.sh("umount /proc/sys/kernel/random/boot_id")
         node.start()
         status = node.get()["status"]

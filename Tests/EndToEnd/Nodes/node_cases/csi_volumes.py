@@ -1,4 +1,4 @@
-"""CSI volumes, with a driver that runs in a pod as real ones do. What is expected is what kubelet does."""
+"""CSI volumes, with a driver that runs in a pod as real drivers do. The expected behavior is kubelet's."""
 
 import hashlib
 import json
@@ -38,7 +38,7 @@ class CSIVolumes(NodeCase):
         self.assertEqual((self.array.path / "violations").read_text(), "")
 
     def install(self, node, features="stage stats expand", shared=(f"{ROOT}/pods", f"{ROOT}/plugins"), **policy):
-        """The mounts are those of common drivers' manifests, and the machine's Python."""
+        """Runs the driver on the node. Its pod has the mounts of common drivers' manifests, and the machine's Python."""
         self.api.apply(manifest("CSIDriver", self.driver, spec=policy))
         # The machine's /dev is the host's, in which the runtime would create files.
         node.sh("[ -d dev ] || { mkdir -p dev/pts dev/shm; cd /dev; cp -a null zero full tty *random ptmx $OLDPWD/dev; }")
@@ -92,7 +92,7 @@ class CSIVolumes(NodeCase):
         return [name.partition("^")[2] for name in node.get()["status"].get("volumesInUse", []) if self.driver in name]
 
     def wait_until_released(self, node):
-        """No process of the machine has a mount, so a disk could be pulled."""
+        """Waits until the node has no volume attached, and none of its processes has one mounted."""
         wait_until("nothing is in use or attached",
                    lambda: not self.in_use(node) and not any(name.endswith(node.name) for name in self.array.attached()))
         wait_until("nothing is mounted",
@@ -130,7 +130,7 @@ class CSIVolumes(NodeCase):
             "nodeName": node.name, "specVolID": f"{self.namespace}-disk", "volumeHandle": "disk",
             "volumeLifecycleMode": "Persistent"})
 
-        # This pod stays in the API, and must let go of the volume all the same.
+        # This pod stays in the API after it has finished, and must release the volume all the same.
         reader = container("cat /data; ! { echo >/data; } 2>/dev/null", volumeMounts=[DATA[0] | {"subPath": "log"}])
         self.assertEqual(self.run_pod("second", node, reader, volumes=claimed("disk", readOnly=True)), "first\n")
         self.assertTrue(self.array.calls("NodePublishVolume")[-1]["readonly"])

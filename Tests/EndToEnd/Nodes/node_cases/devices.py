@@ -74,7 +74,7 @@ class DeviceCase(NodeCase):
 
     def wait_for_health(self, name, plugin, device, health):
         expected = [{"name": plugin.resource, "resources": [{"resourceID": device, "health": health}]}]
-        # kubelet 1.34 reports none by default.
+        # kubelet 1.34 doesn't report the health of devices by default.
         if self.kind in MARTLET:
             self.wait_for_pod(name, lambda pod: pod["status"]["containerStatuses"][0]["allocatedResourcesStatus"] == expected)
 
@@ -99,7 +99,7 @@ class DevicePlugins(DeviceCase):
             "b,c pod", "library", "Read-only file system", "No such device or address", "Operation not permitted",
             "Operation not permitted"])
         self.assertEqual((plugin.calls("allocated"), plugin.calls("prepared")), (["b,c"], ["b,c"]))
-        # A pod that has ended holds nothing.
+        # A pod that has finished holds no devices.
         self.assertEqual(self.run_pod("next", node, plugin.user(3, SHOW)), "a,b,c\n")
 
     @quick("embedded")
@@ -169,7 +169,7 @@ class DevicePlugins(DeviceCase):
             self.assertIn(cause, self.rejection(name))
             self.wait_for_event(name, "UnexpectedAdmissionError", *named)
         if self.kind == "kubelet":
-            # After an empty response, it doesn't release the device.
+            # After an empty response, kubelet doesn't release the device.
             plugin = Plugin(self, node, "a")
         plugin.change(faults={"PreStartContainer": "fail"})
         self.create_pod("user", node, plugin.user())
@@ -182,7 +182,7 @@ class DevicePlugins(DeviceCase):
     def test_the_plugin_runs_as_a_daemon_set(self):
         node, resource = self.node(), f"example.com/{self.namespace}"
         node.write("/run/settings.json", json.dumps({"resource": resource, "devices": healthy("a")}))
-        # Vendors' manifests have the last two volumes. The machine's root stands for an image with Python.
+        # Vendors' manifests have the last two volumes. The machine's root stands in for an image with Python.
         paths = {"root": "/", "dev": "/dev", "plugins": "/var/lib/kubelet/device-plugins"}
         server = container(
             f"exec chroot /image {PYTHON} -Bu {PROGRAM} serve /run/settings.json", securityContext={"privileged": True},
@@ -219,7 +219,7 @@ class DevicePlugins(DeviceCase):
         slow.change(faults={})
         self.assertEqual(self.devices("behind"), "b")
 
-    # kubelet fails such a pod.
+    # kubelet fails a pod whose plug-in is missing after a boot.
     @only(*MARTLET)
     def test_after_a_power_cut_a_pod_waits_for_its_plugin(self):
         node = self.node()
@@ -254,7 +254,7 @@ class ContainerDeviceInterface(DeviceCase):
     def test_specifications_are_applied(self):
         node = self.node()
         node.sh("mkdir /run/gpu; cd /run/gpu; echo driver >library.1; mknod card c 60 7")
-        # As NVIDIA's hooks do, it finds the container's root by the bundle's configuration.
+        # As NVIDIA's hooks do, this hook finds the container's root in the bundle's config.json.
         node.write("/run/gpu/hook", """#!/usr/bin/python3
 import json, os, sys
 os.chdir(json.load(sys.stdin)["bundle"])

@@ -1,4 +1,4 @@
-"""Dynamic resource allocation, from a claim's template to its release. What is expected is what kubelet does.
+"""Dynamic resource allocation, from a claim's template to its release. The expected behavior is kubelet's.
 
 containerd 1.6 has no CDI. There the pod-resources socket alone reports which devices a container has.
 """
@@ -21,7 +21,7 @@ _numbers = itertools.count(1)
 
 
 def user(*claims, script=IDLE, **fields):
-    """A claim is NAME or NAME/REQUEST."""
+    """Returns a container that uses these claims, each given as NAME or NAME/REQUEST."""
     entries = [dict(zip(("name", "request"), claim.split("/"), strict=False)) for claim in claims]
     return container(f"{SHOW}; {script}", resources={"claims": entries}, **fields)
 
@@ -75,7 +75,7 @@ class Driver:
         return [line[5:] for line in self.instances[index].text.splitlines() if line.startswith("call ")]
 
     def _remove(self):
-        # Pods can't leave without their driver.
+        # Delete the pods first: they can't terminate without their driver.
         if running := [process for process in self.instances if process.poll() is None]:
             self.change(faults={})
             self.case.kubectl("delete", "pods", "--all", "--timeout=60s", check=False)
@@ -264,7 +264,7 @@ class DynamicResources(NodeCase):
         driver = Driver(self, node, "ab", health={"b": {"state": "UNHEALTHY", "message": "too hot"}})
         resource = f"{driver.name}/widget"
         self.api.patch("DeviceClass", driver.name, {"spec": {"extendedResourceName": resource}})
-        # This is what a device plug-in leaves behind.
+        # A device plug-in that is gone leaves its resource in the Node, with a capacity of 0.
         self.api.patch("Node", f"{node.name}/status", {"status": {"capacity": {resource: "0"}, "allocatable": {resource: "0"}}})
         self.start_user("tolerant", driver, "a", request={"tolerations": [{"key": "hot", "operator": "Exists"}]})
         self.wait_for_pod("tolerant")

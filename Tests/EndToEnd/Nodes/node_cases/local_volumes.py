@@ -34,7 +34,7 @@ class LocalVolumes(NodeCase):
             self.delete_pod(pod)
         wait_until("the volume is released", lambda: self.api.get("PersistentVolume", name)["status"]["phase"] == "Released")
 
-        # For a moment it is both Released and Delete.
+        # For a moment the volume has both the phase Released and the reclaim policy Delete. Its data must survive that.
         self.api.patch("PersistentVolume", name, {"spec": {"claimRef": None, "persistentVolumeReclaimPolicy": "Delete"}})
         self.assertEqual(self.run_on(self.claim("second", volumeName=name), "reader", "cat /data/file"), "kept\n")
         self.api.remove("PersistentVolume", name)

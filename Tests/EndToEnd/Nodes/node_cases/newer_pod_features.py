@@ -12,7 +12,7 @@ from node_cases.pod_features import SERVER, first, mount
 
 BOTH = ("embedded", "containerd")
 DATA = [mount("data", "/data")]
-# Prints quota, period and memory limit of the cgroup $1 under either version.
+# Prints the CPU quota, CPU period and memory limit of the cgroup $1, under cgroup v1 or v2.
 LIMITS = ("cd /sys/fs/cgroup; cat ./$1/cpu.max ./$1/memory.max cpu/$1/cpu.cfs_quota_us cpu/$1/cpu.cfs_period_us "
           "memory/$1/memory.limit_in_bytes 2>/dev/null || true")
 
@@ -50,7 +50,7 @@ class NewerPodFeatures(NodeCase):
         self.kubectl("patch", "pod", name, "--subresource=resize", "-p", json.dumps({"spec": spec}))
 
     def limits(self, node, name, container_name="main"):
-        """Those of the container, and those of its pod."""
+        """Returns the cgroup limits of the container, and those of its pod."""
         printed = [self.kubectl("exec", name, "-c", container_name, "--", "sh", "-c", LIMITS),
                    node.sh(f"set -- 'martlet*/pod{self.pod(name)['metadata']['uid']}*'; {LIMITS}")]
         return [[int(word) for word in text.split() if word != "max"] for text in printed]

@@ -1,4 +1,4 @@
-"""The OCI configuration that crun gets from Martlet, against that which runc gets from kubelet and containerd."""
+"""Compares the OCI configuration that crun gets from Martlet with the one that runc gets from kubelet and containerd."""
 
 import collections
 import json
@@ -93,7 +93,7 @@ def facts(document):
 def configuration(node, identifier):
     if node.kind == "kubelet":
         return node.sh(f"cat /run/containerd/*.task/k8s.io/{identifier}/config.json")
-    # It lies in a tmpfs of the shim.
+    # Martlet's config.json is in a tmpfs in the shim's mount namespace.
     return node.sh(f"""cd $(find {node.data} -maxdepth 3 -name sandboxes)/*/containers/{identifier}
                        cat /proc/$(jq .pid ../../shim.json)/root$PWD/config.json""")
 

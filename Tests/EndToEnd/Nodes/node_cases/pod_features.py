@@ -1,4 +1,4 @@
-"""What a pod gets from its node, whichever runtime that has."""
+"""What a pod gets from its node, on every container runtime."""
 
 import json
 import signal
@@ -40,7 +40,7 @@ class PodFeatures(NodeCase):
                                  {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}])
         pod = self.wait_for_pod("user")
         self.assertRegex(first(pod)["containerID"], "^crun://" if self.kind == "embedded" else "^containerd://")
-        # kubelet needs containerd 2.0 for it.
+        # kubelet reports a container's user only with containerd 2.0.
         if self.kind != "kubelet":
             self.assertEqual(first(pod)["user"], {"linux": {"uid": 1000, "gid": 2000, "supplementalGroups": [2000, 3000]}})
         printed = self.exec("user", """

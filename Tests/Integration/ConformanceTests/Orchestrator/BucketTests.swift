@@ -8,7 +8,7 @@ import Testing
 
   @Test(.needs("seaweedfs"))
   func backupsLeaveTheMachineAndComeBack() throws {
-    let script = Peers.repository + "/Tests/Integration/ConformanceTests/Orchestrator/Clients/buckets.py"
+    let script = Peers.repository + "/Tests/EndToEnd/Orchestrator/buckets.py"
     let outcome = try PrivateNetwork().run(
       Peers.python!, ["-B", script, Peers.martlet!.path, Self.weed, Peers.kubectl!.path], seconds: 600)
     #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")

@@ -14,7 +14,7 @@ import Testing
 
   /// Repeats the checks marked "audit". `LocalClusterTests` calls this while it has a cluster and a pod.
   static func check(_ cluster: LocalClusterFixture, pod: String) throws {
-    let script = Peers.repository + "/Tests/Integration/ConformanceTests/Orchestrator/Clients/hardening.sh"
+    let script = Peers.repository + "/Tests/EndToEnd/Orchestrator/hardening.sh"
     let outcome = try Program(path: script).run(
       [try #require(Peers.martlet).path, try #require(Peers.kubectl).path, cluster.directory, pod], seconds: 300)
     try #require(outcome.status == 0, "\(outcome.errors)")

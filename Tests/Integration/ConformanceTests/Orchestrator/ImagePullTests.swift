@@ -41,7 +41,7 @@ struct ImagePullTests {
     try #require(
       waitUntil(seconds: 10) { Loopback.get(port: port, path: "/v2/") != nil }, "\(registry.errors)")
     let pushed = try Program(path: "/usr/bin/python3").run([
-      Peers.repository + "/Tests/Integration/ConformanceTests/Orchestrator/Clients/push-image.py",
+      Peers.repository + "/Tests/EndToEnd/Orchestrator/push-image.py",
       Peers.repository + "/.build/images/busybox", place, "team/tool", "v1", "ann", "secret",
     ])
     let digest = pushed.output.trimmingCharacters(in: .whitespacesAndNewlines)

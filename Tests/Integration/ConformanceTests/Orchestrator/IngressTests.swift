@@ -11,7 +11,7 @@ import Testing
     "serves what Ingresses say, through changes of endpoints, certificates and its own process",
     .needs("python-clients", "root"))
   func everything() throws {
-    let script = Peers.repository + "/Tests/Integration/ConformanceTests/Orchestrator/Clients/ingress.py"
+    let script = Peers.repository + "/Tests/EndToEnd/Orchestrator/ingress.py"
     // With its own process ids, nothing outlives the script.
     let outcome = try Program(path: "/usr/bin/unshare").run(
       ["--net", "--pid", "--mount-proc", "--kill-child", Peers.python!.path, script, try #require(Peers.martlet).path],

@@ -17,7 +17,7 @@ struct KubernetesComponentTests {
   func ourParts() throws { try run("our_parts") }
 
   private func run(_ name: String) throws {
-    let script = Peers.repository + "/Tests/Integration/ConformanceTests/Orchestrator/Clients/components.py"
+    let script = Peers.repository + "/Tests/EndToEnd/Orchestrator/components.py"
     let programs = [try #require(Peers.martlet).path, try #require(Peers.kubernetes("kubeadm")).path]
     // With its own process ids, nothing outlives the script.
     let outcome = try Program(path: "/usr/bin/unshare").run(

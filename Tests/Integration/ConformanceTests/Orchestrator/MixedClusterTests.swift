@@ -17,7 +17,7 @@ struct MixedClusterTests {
   private func run(_ scenario: String) throws {
     let programs = URL(fileURLWithPath: try #require(Peers.kubernetes("kubeadm")).path).deletingLastPathComponent()
     let arguments = [
-      "-B", Peers.repository + "/Tests/Commands/Machines/mixed_clusters.py", scenario, try #require(Peers.martlet).path,
+      "-B", Peers.repository + "/Tests/EndToEnd/Machines/mixed_clusters.py", scenario, try #require(Peers.martlet).path,
       programs.path, Peers.repository + "/.build/images/busybox",
     ]
     let outcome = try Program(path: "/usr/bin/python3").run(arguments, seconds: 600)

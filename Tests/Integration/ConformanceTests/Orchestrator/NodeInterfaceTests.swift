@@ -1,7 +1,7 @@
 import TestKit
 import Testing
 
-/// The quick cases of `Tests/Commands/Nodes`, which share one cluster.
+/// The quick cases of `Tests/EndToEnd/Nodes`, which share one cluster.
 @Suite(.needs("containerd", "kubernetes", "python-clients", "registry", "machines"))
 struct NodeInterfaceTests {
   @Test("runtimes and plug-ins work through kubelet's interfaces")

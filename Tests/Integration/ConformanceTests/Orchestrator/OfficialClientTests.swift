@@ -9,8 +9,7 @@ struct OfficialClientTests {
   func everything() throws {
     let cluster = try LocalClusterFixture()
     defer { cluster.stop() }
-    let script = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-      .deletingLastPathComponent().appendingPathComponent("Clients/official.py").path
+    let script = Peers.repository + "/Tests/EndToEnd/Orchestrator/official.py"
     let outcome = try Peers.python!.run(
       [script, cluster.directory + "/kubeconfig", "busybox"],
       environment: ["PYTHONDONTWRITEBYTECODE": "1"], seconds: 600)

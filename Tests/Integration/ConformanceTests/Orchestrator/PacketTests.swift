@@ -9,7 +9,7 @@ struct PacketTests {
   @Test(arguments: ["4", "4,6"])
   func `policies, node ports and load balancers hold for every pair of ends`(families: String) throws {
     let folder = TestFolder()
-    let script = Peers.repository + "/Tests/Integration/ConformanceTests/Orchestrator/Clients/network_lab.py"
+    let script = Peers.repository + "/Tests/EndToEnd/Orchestrator/network_lab.py"
     let martlet = try #require(Peers.martlet)
     let outcome = try Program(path: "/usr/bin/unshare").run(
       ["--net", "--mount", "/usr/bin/python3", script, martlet.path, folder.path, families], seconds: 300)

@@ -5,7 +5,7 @@ import Testing
 extension StoreConformance {
   /// A client of another language and library, with stubs from our `.proto` files, gets etcd's answers.
   ///
-  /// Each block of the transcript is a section of `Clients/api.py` and runs against a fresh store.
+  /// Each block of the transcript is a section of `Tests/EndToEnd/Store/api.py` and runs against a fresh store.
   @Suite(.serialized, .needs("python-clients"))
   struct PythonTranscripts {
     @Test(.needs("etcd"))
@@ -34,10 +34,9 @@ extension StoreConformance {
   }
 }
 
-/// Scripts of the folder `Clients`.
+/// Scripts of the folder `Tests/EndToEnd/Store`.
 enum PythonClient {
-  static let folder = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-    .deletingLastPathComponent().appendingPathComponent("Clients").path
+  static let folder = Peers.repository + "/Tests/EndToEnd/Store"
 
   static let environment = ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
 

@@ -5,9 +5,9 @@ import Testing
 extension StoreConformance {
   /// The same requests, made to the real etcd and to us, get the same answers, field by field.
   ///
-  /// Each section of `Clients/surface.py` runs against a fresh store. What may differ (ids, terms, times) is masked
-  /// there. Where we are other than etcd 3.5 on purpose, a row of the table in `Clients/differences.md` says
-  /// so; a row that nothing differs by is wrong, too.
+  /// Each section of `Tests/EndToEnd/Store/surface.py` runs against a fresh store. That script masks what may differ
+  /// (IDs, terms, times). Each deliberate difference from etcd 3.5 needs a row in the table of `differences.md` in the
+  /// same folder, and each row must match a difference.
   @Suite(.serialized, .needs("python-clients", "etcd"))
   struct Surface {
     /// Sections whose answers don't depend on which member is asked.
@@ -64,7 +64,7 @@ extension StoreConformance {
           Issue.record("\(difference)")
         }
       }
-      for row in unused { Issue.record("Clients/differences.md: nothing differs by \(row)") }
+      for row in unused { Issue.record("Tests/EndToEnd/Store/differences.md: nothing differs by \(row)") }
     }
   }
 }
@@ -167,9 +167,7 @@ struct DocumentedDifference: CustomStringConvertible {
 
   /// The rows that have six cells, of which the first is a section in code quotes.
   static func all() throws -> [DocumentedDifference] {
-    let text = try String(
-      contentsOfFile: "\(Peers.repository)/Tests/Integration/ConformanceTests/Store/Clients/differences.md",
-      encoding: .utf8)
+    let text = try String(contentsOfFile: "\(PythonClient.folder)/differences.md", encoding: .utf8)
     return text.split(separator: "\n").compactMap { line in
       guard line.hasPrefix("| `"), line.hasSuffix("|") else { return nil }
       let cells = line.dropFirst().dropLast().split(separator: "|", omittingEmptySubsequences: false)

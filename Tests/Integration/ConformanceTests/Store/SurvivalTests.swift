@@ -9,7 +9,7 @@ import Testing
 extension StoreConformance {
   /// Members are killed under load; nothing that was acknowledged is lost.
   ///
-  /// `Clients/load.py` writes from eight connections and watches everything; `Clients/verify.py` then asks
+  /// `Tests/EndToEnd/Store/load.py` writes from eight connections and watches everything; `verify.py` then asks
   /// every member for what was acknowledged, compares the members' hashes, and checks the watch: every event
   /// once, in order, none missing, however often it had to resume.
   @Suite(.serialized, .needs("python-clients"))
