@@ -13,11 +13,11 @@ struct ReleasedData: CustomTestStringConvertible, Sendable {
   var testDescription: String { folder }
 
   /// Listed here, so that a folder that is missing fails its tests.
-  static let all = ["b8cd417", "60a92ad", "1c59386", "235df7b"].map(ReleasedData.init)
+  static let all = ["b8cd417", "60a92ad", "1c59386", "235df7b", "b8b45b3"].map(ReleasedData.init)
   /// Those with `backup.tar.gz`.
   static let withBackup = all.dropFirst()
   /// Those with `s3`: encrypted snapshots, as they lay in a bucket.
-  static let withUploads: ArraySlice<ReleasedData> = all.dropFirst(3)
+  static let withUploads: [ReleasedData] = [ReleasedData(folder: "235df7b")]
   /// Stores that moved in from a running etcd. They have no control plane.
   static let moved = all.dropFirst(2).map { ReleasedData(folder: "\($0.folder)/moved") }
 
