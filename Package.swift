@@ -43,38 +43,34 @@ let packageOfModule: [String: String] = [
 
 // MARK: - Settings
 
-// `struct stat` belongs to the module that the compiler happens to load first; beside Foundation that may be
-// CoreFoundation, which nobody can import.
-let strictBesideFoundation: [SwiftSetting] = [
-  .swiftLanguageMode(.v6),
-  .treatAllWarnings(as: .error),
-  .enableUpcomingFeature("ExistentialAny"),
-  // Planted bugs prove that the checkers can fail; they exist in debug builds only.
-  .define("PLANTED_BUGS", .when(configuration: .debug)),
-]
-let strict: [SwiftSetting] = strictBesideFoundation + [.enableUpcomingFeature("MemberImportVisibility")]
+func inRelease(_ flags: String...) -> [SwiftSetting] { [.unsafeFlags(flags, .when(configuration: .release))] }
 
-// On the write path a quarter of a request went to exclusivity checks and to unspecialised generics
-// across module borders (`Docs/Internals/Decisions/0001-compiler-flags.md`). What only executables import is not
-// offered to them for inlining: that gains nothing, and takes them minutes.
-let fastInside: [SwiftSetting] =
-  strict + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
-let fast: [SwiftSetting] =
-  fastInside + [.unsafeFlags(["-cross-module-optimization"], .when(configuration: .release))]
-// Unoptimized, a seed of the simulator takes a minute. So debug builds optimize the store's core, and keep its assertions.
-let core: [SwiftSetting] =
-  fast + (isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))])
+// `struct stat` belongs to the module that the compiler happens to load first. Beside Foundation that may be
+// CoreFoundation, which can't be imported, so modules that use both can't require an import for every member.
+let looseImports: [SwiftSetting] = [
+  .swiftLanguageMode(.v6), .treatAllWarnings(as: .error), .enableUpcomingFeature("ExistentialAny"),
+]
+let strict: [SwiftSetting] = looseImports + [.enableUpcomingFeature("MemberImportVisibility")]
 let internalImports: [SwiftSetting] = [.enableUpcomingFeature("InternalImportsByDefault")]
-// A request to the API server passes through dozens of async functions, and each would look for its executor anew.
+// A request to the API server passes through dozens of async functions, and each would look up its executor again.
 let staysOnExecutor: [SwiftSetting] = [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
 
-// What runs once and then waits isn't optimized, and what waits for the kernel is optimized for size.
-let seldom: [SwiftSetting] = [.unsafeFlags(["-Onone"], .when(configuration: .release))]
-let small: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+// Tests run against the release build, so that the project is compiled once. They import its modules with `@testable`.
+let testable: [SwiftSetting] = isDependency ? [] : inRelease("-enable-testing")
 
-let fastBesideFoundation: [SwiftSetting] =
-  strictBesideFoundation
-  + [.unsafeFlags(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .when(configuration: .release))]
+// On the write path a quarter of a request went to exclusivity checks and to unspecialised generics
+// across module borders (`Docs/Internals/Decisions/0001-compiler-flags.md`). Modules that only executables import are
+// not offered for inlining: that gains nothing, and takes minutes to compile.
+let noExclusivityChecks: [SwiftSetting] = inRelease("-enforce-exclusivity=unchecked")
+let inlinable: [SwiftSetting] = noExclusivityChecks + inRelease("-cross-module-optimization")
+// Unoptimized, a seed of the simulator takes a minute. So debug builds optimize the store's core, and keep its assertions.
+let optimizedInDebug: [SwiftSetting] =
+  isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
+
+// Optimizing takes most of a build's time. Tests and code that seldom runs are not optimized, and code that mostly
+// waits for the kernel is optimized for size.
+let unoptimized: [SwiftSetting] = inRelease("-Onone")
+let optimizedForSize: [SwiftSetting] = inRelease("-Osize")
 
 // The product runs where no Swift is installed: the runtime and Foundation are in it. `--static-swift-stdlib` would do the
 // same, but only for who remembers to say it.
@@ -112,186 +108,191 @@ folder("Sources/System") {
 }
 
 folder("Sources/Shared") {
-  library("Primitives", core).uses("CProcessor")
-  library("HostEnvironment", fastBesideFoundation)
-  library("EtcdWire", core).uses("Primitives")
-  library("EtcdProto", small, data: ["Protos"]).uses("SwiftProtobuf")
+  library("Primitives", strict + inlinable + optimizedInDebug).uses("CProcessor")
+  library("HostEnvironment", looseImports + inlinable)
+  library("EtcdWire", strict + inlinable + optimizedInDebug).uses("Primitives")
+  library("EtcdProto", optimizedForSize, data: ["Protos"]).uses("SwiftProtobuf")
   library("Compression").uses("CZlib")
   library("Prometheus")
   library("DNS").uses("CResolve Primitives")
   library("TextFiles")
-  library("Linux", strictBesideFoundation + small).uses("HostEnvironment CLinux Primitives TextFiles NIOPosix")
-  library("Diagnostics", strict + seldom).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
-  library("PKI", strict + small).uses("TextFiles Primitives X509 SwiftASN1 Crypto")
-  library("EventLoops", fastInside).uses("HostEnvironment NIOCore")
-  library("HTTP2", fast).uses("Primitives Compression NIOCore")
-  library("HTTP1Client", fast).uses("HostEnvironment EventLoops Primitives NIOCore NIOPosix NIOHTTP1 NIOSSL")
-  library("HTTPServer", fast)
+  library("Linux", looseImports + optimizedForSize).uses("HostEnvironment CLinux Primitives TextFiles NIOPosix")
+  library("Diagnostics", strict + unoptimized).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
+  library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto")
+  library("EventLoops", strict + noExclusivityChecks).uses("HostEnvironment NIOCore")
+  library("HTTP2", strict + inlinable).uses("Primitives Compression NIOCore")
+  library("HTTP1Client", strict + inlinable)
+    .uses("HostEnvironment EventLoops Primitives NIOCore NIOPosix NIOHTTP1 NIOSSL")
+  library("HTTPServer", strict + inlinable)
     .uses("Compression EventLoops HTTP2 Primitives NIOCore NIOPosix NIOHTTP1 NIOWebSocket NIOTLS NIOSSL Crypto Logging")
   library("SPDY").uses("Compression HTTPServer")
-  library("EtcdTransport", fast + staysOnExecutor).uses("Primitives EtcdWire EventLoops HTTP2 NIOCore NIOPosix NIOSSL")
+  library("EtcdTransport", strict + inlinable + staysOnExecutor)
+    .uses("Primitives EtcdWire EventLoops HTTP2 NIOCore NIOPosix NIOSSL")
   library("EtcdClient", strict + internalImports).uses("Primitives EtcdWire EtcdTransport HTTP2 TextFiles")
-  library("EtcdMessages", fast).uses("Primitives EtcdProto EtcdTransport HTTP2 NIOPosix SwiftProtobuf")
-  library("Cron", strict + small).uses("Primitives")
-  library("ObjectStorage", strictBesideFoundation + seldom)
+  library("EtcdMessages", strict + inlinable).uses("Primitives EtcdProto EtcdTransport HTTP2 NIOPosix SwiftProtobuf")
+  library("Cron", strict + optimizedForSize).uses("Primitives")
+  library("ObjectStorage", looseImports + unoptimized)
     .uses("Diagnostics HTTP1Client Primitives TextFiles Crypto NIOCore NIOSSL")
-  library("SnapshotStorage", strictBesideFoundation + seldom)
+  library("SnapshotStorage", looseImports + unoptimized)
     .uses("Cron Linux ObjectStorage Primitives Prometheus TextFiles Crypto Logging")
 }
 
 folder("Sources/Store") {
-  library("Raft", core).uses("Primitives")
-  library("MVCC", core).uses("CProcessor CStateHeap Primitives EtcdWire")
-  library("Persistence", core).uses("Primitives Raft CLZ4")
-  library("Bolt", fastInside).uses("Primitives")
-  library("EtcdStorage", fastInside).uses("Primitives EtcdWire MVCC Bolt")
-  library("Replica", core).uses("Primitives EtcdWire Raft MVCC Persistence EtcdStorage")
-  library("EtcdMove", strictBesideFoundation + small)
+  library("Raft", strict + inlinable + optimizedInDebug).uses("Primitives")
+  library("MVCC", strict + inlinable + optimizedInDebug).uses("CProcessor CStateHeap Primitives EtcdWire")
+  library("Persistence", strict + inlinable + optimizedInDebug).uses("Primitives Raft CLZ4")
+  library("Bolt", strict + noExclusivityChecks).uses("Primitives")
+  library("EtcdStorage", strict + noExclusivityChecks).uses("Primitives EtcdWire MVCC Bolt")
+  library("Replica", strict + inlinable + optimizedInDebug)
+    .uses("Primitives EtcdWire Raft MVCC Persistence EtcdStorage")
+  library("EtcdMove", looseImports + optimizedForSize)
     .uses("Primitives EtcdWire EtcdProto EtcdTransport EtcdMessages MVCC EtcdStorage Replica Linux NIOPosix Crypto")
     .uses("Logging SwiftProtobuf")
-  library("PeerTransport", fastInside).uses("Primitives Raft Replica NIOCore NIOPosix Logging")
-  library("TransportSecurity", strictBesideFoundation + small)
+  library("PeerTransport", strict + noExclusivityChecks).uses("Primitives Raft Replica NIOCore NIOPosix Logging")
+  library("TransportSecurity", looseImports + optimizedForSize)
     .uses("TextFiles Primitives NIOCore NIOPosix NIOTLS NIOSSL X509 SwiftASN1 Crypto Logging")
-  library("EtcdServer", fastInside)
+  library("EtcdServer", strict + noExclusivityChecks)
     .uses("Primitives Compression EtcdWire EtcdProto MVCC Replica HTTP2 TransportSecurity CCrypt Prometheus TextFiles")
     .uses("PKI NIOCore NIOPosix NIOHTTP1 NIOWebSocket X509 SwiftASN1 Crypto _CryptoExtras Logging SwiftProtobuf")
-  library("StoreMember", strict + seldom)
+  library("StoreMember", strict + unoptimized)
     .uses("CMalloc DNS Diagnostics EtcdMessages EtcdMove EtcdProto EtcdServer EtcdStorage EtcdTransport Linux MVCC")
     .uses("PeerTransport Persistence Primitives Replica TextFiles TransportSecurity CStateHeap CThreadCache Prometheus")
     .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix Yams")
 }
 
 folder("Sources/Orchestrator/API") {
-  library("ZoneInfo", strictBesideFoundation + small).uses("Primitives")
-  library("Patterns", fastInside)
-  library("CEL", fast).uses("Primitives Patterns")
-  library("KubeAPI", fast).uses("Primitives Cron")
-  library("KubeCEL", fastInside).uses("CEL KubeAPI Patterns Primitives")
-  library("KubeKinds", fast).uses("CEL KubeAPI Primitives Patterns KubeCEL")
+  library("ZoneInfo", looseImports + optimizedForSize).uses("Primitives")
+  library("Patterns", strict + noExclusivityChecks)
+  library("CEL", strict + inlinable).uses("Primitives Patterns")
+  library("KubeAPI", strict + inlinable).uses("Primitives Cron")
+  library("KubeCEL", strict + noExclusivityChecks).uses("CEL KubeAPI Patterns Primitives")
+  library("KubeKinds", strict + inlinable).uses("CEL KubeAPI Primitives Patterns KubeCEL")
   library("KubeYAML").uses("KubeAPI TextFiles Yams")
-  library("ClusterSettings", strict + staysOnExecutor + seldom).uses("Primitives Crypto")
-  library("KubeClient", fastBesideFoundation)
+  library("ClusterSettings", strict + staysOnExecutor + unoptimized).uses("Primitives Crypto")
+  library("KubeClient", looseImports + inlinable)
     .uses("HostEnvironment KubeAPI KubeYAML EventLoops HTTP1Client Prometheus TextFiles Linux Primitives HTTPServer")
     .uses("NIOCore NIOPosix NIOSSL Logging")
 }
 
 folder("Sources/Orchestrator/Network") {
-  library("Netfilter", strict + small).uses("CLinux Linux Primitives")
-  library("NodeNetwork", strictBesideFoundation + small)
+  library("Netfilter", strict + optimizedForSize).uses("CLinux Linux Primitives")
+  library("NodeNetwork", looseImports + optimizedForSize)
     .uses("Linux KubeAPI KubeClient Netfilter Primitives CLinux Logging")
   library("IngressRules").uses("KubeAPI TextFiles HTTP1Client Patterns Primitives NIOSSL")
-  library("Reachability", strict + small).uses("IngressRules KubeAPI Primitives NIOSSL")
-  library("ClusterDNS", strictBesideFoundation + small)
+  library("Reachability", strict + optimizedForSize).uses("IngressRules KubeAPI Primitives NIOSSL")
+  library("ClusterDNS", looseImports + optimizedForSize)
     .uses("CLinux DNS HTTP1Client KubeAPI KubeClient Linux Primitives TextFiles Netfilter Prometheus Logging NIOCore")
     .uses("NIOPosix")
   library("ServiceProxy")
     .uses("HostEnvironment KubeAPI KubeClient Netfilter Linux Primitives NodeNetwork NIOCore NIOPosix Logging")
-  library("ReverseProxy", fastInside)
+  library("ReverseProxy", strict + noExclusivityChecks)
     .uses("CLinux Primitives HTTP2 Linux Patterns NIOCore NIOPosix NIOHTTP1 NIOTLS NIOSSL Logging")
-  library("Ingress", strict + small)
+  library("Ingress", strict + optimizedForSize)
     .uses("KubeAPI KubeClient IngressRules ReverseProxy PKI Primitives CCrypt HTTP1Client NodeNetwork Patterns X509")
     .uses("SwiftASN1 Crypto NIOSSL Logging NIOCore")
 }
 
 folder("Sources/Orchestrator/ControlPlane") {
-  library("Scheduler", fastInside).uses("HostEnvironment Primitives KubeAPI KubeClient CEL KubeCEL Logging")
-  library("APIServer", fastInside + staysOnExecutor)
+  library("Scheduler", strict + noExclusivityChecks)
+    .uses("HostEnvironment Primitives KubeAPI KubeClient CEL KubeCEL Logging")
+  library("APIServer", strict + noExclusivityChecks + staysOnExecutor)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Compression Prometheus IngressRules CWebPage EtcdWire Scheduler SPDY EventLoops CLZ4 TextFiles KubeKinds")
     .uses("Linux Reachability ZoneInfo CEL KubeClient X509 SwiftASN1 Crypto _CryptoExtras NIOCore NIOPosix NIOHTTP1")
     .uses("NIOSSL NIOTLS Logging")
-  library("Controllers", fastInside)
+  library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
     .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS")
-  library("Manifests", strictBesideFoundation + small)
+  library("Manifests", looseImports + optimizedForSize)
     .uses("Primitives KubeAPI KubeYAML KubeClient TextFiles Crypto Logging")
 }
 
 folder("Sources/Orchestrator/Node") {
-  library("PluginRPC", strictBesideFoundation + seldom, data: ["Protos"])
+  library("PluginRPC", looseImports + unoptimized, data: ["Protos"])
     .uses("Primitives HTTP2 HTTP1Client Linux Logging NIOCore NIOPosix SwiftProtobuf")
-  library("CRIProto", strictBesideFoundation + seldom, data: ["cri.proto"]).uses("SwiftProtobuf")
-  library("Images", strictBesideFoundation + small)
+  library("CRIProto", looseImports + unoptimized, data: ["cri.proto"]).uses("SwiftProtobuf")
+  library("Images", looseImports + optimizedForSize)
     .uses("CLinux CZstd Compression HTTP1Client KubeAPI KubeYAML Linux Primitives TextFiles CResolve Crypto Logging")
     .uses("NIOCore NIOPosix NIOSSL")
-  library("Containers", strictBesideFoundation + small)
+  library("Containers", looseImports + optimizedForSize)
     .uses("CLinux HTTP1Client HTTPServer Images KubeAPI KubeClient Linux Netfilter Primitives KubeYAML CRIProto HTTP2")
     .uses("PluginRPC SPDY Logging NIOCore NIOPosix SwiftProtobuf")
-  library("Devices", strictBesideFoundation + seldom, data: ["Protos"])
+  library("Devices", looseImports + unoptimized, data: ["Protos"])
     .uses("Containers HTTP2 Images KubeAPI Linux PluginRPC Primitives KubeClient HostEnvironment Logging SwiftProtobuf")
-  library("VolumeMounts", strictBesideFoundation + seldom, data: ["Protos"])
+  library("VolumeMounts", looseImports + unoptimized, data: ["Protos"])
     .uses("HostEnvironment CLinux HTTP1Client HTTP2 KubeAPI KubeClient Linux PluginRPC Primitives Crypto Logging")
     .uses("SwiftProtobuf")
-  library("NodeAgent", strictBesideFoundation + small)
+  library("NodeAgent", looseImports + optimizedForSize)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML KubeClient HTTP1Client HTTP2 HTTPServer CLinux Prometheus")
     .uses("Netfilter PKI SPDY TextFiles ClusterDNS Containers Images KubeKinds Linux NodeNetwork PluginRPC")
     .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1")
 }
 
 folder("Sources/Cluster") {
-  library("ClusterPlan", strict + seldom).uses("Primitives")
-  library("Machines", strict + seldom)
+  library("ClusterPlan", strict + unoptimized).uses("Primitives")
+  library("Machines", strict + unoptimized)
     .uses("APIServer ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdTransport HTTP1Client KubeAPI KubeClient Linux")
     .uses("NodeAgent PKI Primitives TextFiles ClusterDNS NodeNetwork ClusterSettings SnapshotStorage ArgumentParser")
     .uses("Crypto Logging SwiftProtobuf X509 SwiftASN1")
-  library("Supervisor", strict + seldom)
+  library("Supervisor", strict + unoptimized)
     .uses("APIServer CLinux ClusterPlan Controllers Diagnostics HTTP1Client Images KubeAPI KubeClient Linux Machines")
     .uses("Netfilter NodeAgent Primitives Replica StoreMember PKI ReverseProxy NodeNetwork ClusterSettings")
     .uses("SnapshotStorage Logging")
-  library("Backup", strict + seldom)
+  library("Backup", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdStorage EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging")
-  library("Doctor", strictBesideFoundation + seldom)
+  library("Doctor", looseImports + unoptimized)
     .uses("CLinux ClusterDNS ClusterPlan DNS HTTP1Client KubeAPI KubeClient Linux Machines NodeAgent NodeNetwork")
     .uses("Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL")
 }
 
 folder("Sources/Testing") {
-  library("SimulatedStorage", core).uses("Primitives Persistence")
-  library("Verification", core).uses("Primitives")
-  library("Simulator", core).uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage Verification")
-  library("SimulatedMachines", strictBesideFoundation)
+  library("SimulatedStorage", strict + inlinable + optimizedInDebug).uses("Primitives Persistence")
+  library("Verification", strict + inlinable + optimizedInDebug).uses("Primitives")
+  library("Simulator", strict + inlinable + optimizedInDebug)
+    .uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage Verification")
+  library("SimulatedMachines", looseImports)
     .uses("APIServer EtcdTransport HostEnvironment HTTP1Client HTTPServer Primitives NIOCore")
-  library("ClusterSimulator", strictBesideFoundation)
+  library("ClusterSimulator", looseImports)
     .uses("APIServer ClusterDNS Containers Controllers EtcdTransport HostEnvironment HTTPServer Images KubeAPI")
     .uses("KubeClient Linux NodeAgent PKI PluginRPC Primitives Scheduler ServiceProxy SimulatedMachines Devices")
     .uses("Logging")
 }
 
 folder("Sources/Commands") {
-  library("DeclaredFlags", strict + seldom).uses("ArgumentParser")
-  library("LoadGenerator", fastInside)
+  library("DeclaredFlags", strict + unoptimized).uses("ArgumentParser")
+  library("LoadGenerator", strict + noExclusivityChecks)
     .uses("Primitives EtcdWire HTTP2 NIOCore NIOPosix NIOSSL ArgumentParser Histogram")
-  library("EtcdTools", strict + seldom)
+  library("EtcdTools", strict + unoptimized)
     .uses("DNS Diagnostics EtcdMessages EtcdMove EtcdProto EtcdStorage EtcdTransport HTTP1Client HTTP2 Linux MVCC")
     .uses("Persistence Primitives Raft Replica StoreMember TextFiles TransportSecurity SnapshotStorage ObjectStorage")
     .uses("ArgumentParser NIOCore NIOSSL SwiftProtobuf")
-  library("StoreCommands", strict + seldom)
+  library("StoreCommands", strict + unoptimized)
     .uses("CLinux Diagnostics EtcdMessages EtcdProto EtcdServer EtcdTools EtcdTransport HTTP1Client Linux")
     .uses("LoadGenerator Primitives Replica StoreMember TextFiles TransportSecurity SnapshotStorage CSwiftRuntime")
     .uses("ArgumentParser Logging NIOSSL SwiftProtobuf DeclaredFlags")
-  library("OrchestratorCommands", strict + seldom)
+  library("OrchestratorCommands", strict + unoptimized)
     .uses("APIServer ClusterDNS Containers Controllers Diagnostics EtcdTransport HTTP1Client HTTPServer Images Ingress")
     .uses("KubeAPI KubeClient Linux Machines Manifests Netfilter NodeAgent PKI Primitives Prometheus ReverseProxy")
     .uses("Scheduler ServiceProxy StoreMember Supervisor TextFiles TransportSecurity NodeNetwork IngressRules")
     .uses("Reachability SnapshotStorage ArgumentParser Crypto Logging NIOCore DeclaredFlags")
-  library("ClusterCommands", strict + seldom)
+  library("ClusterCommands", strict + unoptimized)
     .uses("APIServer Backup ClusterPlan Diagnostics EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("OrchestratorCommands Primitives StoreCommands StoreMember Supervisor Doctor SnapshotStorage EtcdTools")
     .uses("ArgumentParser Logging DeclaredFlags")
   program("martlet-store", link: hasSharedRuntime ? [] : selfContained).uses("StoreCommands")
   program("martlet", link: selfContained).uses("ClusterCommands")
-  program("martlet-sim").uses("Primitives Simulator ArgumentParser")
-  program("martlet-cluster-sim", strictBesideFoundation).uses("ClusterSimulator Linux Primitives ArgumentParser")
+  program("martlet-sim", strict + unoptimized).uses("Primitives Simulator ArgumentParser")
+  program("martlet-cluster-sim", looseImports + unoptimized).uses("ClusterSimulator Linux Primitives ArgumentParser")
 }
 
 // MARK: - Benchmarks, examples and tests
 
 folder("Benchmarks") {
   cLibrary("CCounting")
-  program("martlet-bench", fastInside, in: "MartletBench")
+  program("martlet-bench", strict + noExclusivityChecks, in: "MartletBench")
     .uses("LoadGenerator KubeAPI KubeClient ArgumentParser Logging")
-  program("martlet-counts", fastInside, in: "OperationCounts")
+  program("martlet-counts", strict + noExclusivityChecks, in: "OperationCounts")
     .uses("CCounting Primitives EtcdWire HTTP2 Raft MVCC Persistence Replica EtcdServer TransportSecurity NIOCore")
     .uses("NIOEmbedded ArgumentParser Logging")
 }
@@ -316,15 +317,17 @@ folder("Tests/Commands") {
   tests("CommandLineTests")
     .uses("Diagnostics StoreCommands StoreMember TestKit ClusterCommands Machines OrchestratorCommands ArgumentParser")
     .uses("DeclaredFlags")
-  program("martlet-faults", in: "FaultRun")
+  program("martlet-faults", strict + unoptimized, in: "FaultRun")
     .uses("Primitives Verification EtcdProto EtcdTransport HTTP2 TestKit ArgumentParser SwiftProtobuf")
+  program("martlet-level-fixture", strict + unoptimized, in: "LevelFixture")
+    .uses("Primitives Replica StoreCommands StoreMember ArgumentParser")
   tests("LoadGeneratorTests").uses("EtcdWire TestKit LoadGenerator Histogram NIOCore NIOPosix")
 }
 
 folder("Tests/Integration") {
   tests("EtcdClientTests").uses("Primitives EtcdClient EtcdTransport TestKit martlet-client-example")
-  tests("ConformanceTests", data: ["Store/Clients", "Store/Golden", "Orchestrator/Clients"])
-    .uses("TestKit martlet-faults martlet-client-example")
+  tests("ConformanceTests", data: ["Store/Golden"])
+    .uses("TestKit martlet-faults martlet-level-fixture martlet-client-example")
 }
 
 folder("Tests/Orchestrator") {
@@ -340,7 +343,8 @@ folder("Tests/Orchestrator") {
   tests("ControllersTests", data: ["Golden"])
     .uses("HostEnvironment KubeAPI KubeClient PKI Controllers IngressRules TestKit KubeKinds Primitives ZoneInfo")
     .uses("Logging NIOCore")
-  program("martlet-shim-fixture", in: "ShimFixture").uses("Containers Images Linux Primitives Logging NIOPosix")
+  program("martlet-shim-fixture", strict + unoptimized, in: "ShimFixture")
+    .uses("Containers Images Linux Primitives Logging NIOPosix")
   tests("SchedulerTests", data: ["Golden"]).uses("HostEnvironment KubeAPI Scheduler TestKit KubeClient KubeYAML")
   tests("NodeNetworkTests").uses("NodeNetwork Primitives")
   tests("ServiceProxyTests", data: ["Golden"])
@@ -348,7 +352,7 @@ folder("Tests/Orchestrator") {
   tests("IngressTests")
     .uses("HTTP2 KubeAPI KubeClient Ingress IngressRules ReverseProxy Primitives Reachability PKI NIOCore SwiftASN1")
     .uses("X509 Crypto")
-  tests("NodeAgentTests", strictBesideFoundation, data: ["Golden"])
+  tests("NodeAgentTests", looseImports, data: ["Golden"])
     .uses("HostEnvironment KubeAPI NodeAgent Netfilter CLinux HTTP1Client HTTPServer TestKit martlet-shim-fixture DNS")
     .uses("SPDY ClusterDNS Containers Images KubeClient Linux Primitives HTTP2 PluginRPC VolumeMounts Devices CRIProto")
     .uses("Logging NIOCore NIOPosix SwiftProtobuf")
@@ -379,13 +383,13 @@ folder("Tests/Store") {
     .uses("NIOEmbedded NIOHTTP1 NIOWebSocket Logging SwiftProtobuf TestKit")
   tests("PeerTransportTests").uses("Primitives Raft Replica PeerTransport TestKit Logging NIOCore NIOPosix NIOEmbedded")
   tests("EtcdStorageTests").uses("Primitives EtcdWire MVCC Bolt EtcdStorage FuzzTargets")
-  tests("EtcdMoveTests", strictBesideFoundation)
+  tests("EtcdMoveTests", looseImports)
     .uses("Primitives EtcdProto MVCC EtcdStorage Replica EtcdMove SwiftProtobuf")
 }
 
 folder("Tests/Testing") {
   cLibrary("CTestWidth")
-  library("TestKit").uses("CLinux")
+  library("TestKit", strict + unoptimized).uses("CLinux")
   tests("VerificationTests").uses("Verification")
   library("Mutation").uses("Primitives")
   library("FuzzTargets")
@@ -403,7 +407,7 @@ folder("Tests/Testing") {
 
 // SwiftPM builds all tests or none. `ONLY_TARGETS` keeps the targets and packages that it names, and what those need.
 if let only = Context.environment["ONLY_TARGETS"] {
-  // This driver imports internal decoders with `@testable`, which a plain release build refuses.
+  // This driver shares its source files with two other targets, so only the fuzzing script builds it.
   package.targets.append(
     .executableTarget(
       name: "martlet-fuzz-orchestrator",
@@ -450,17 +454,17 @@ func systemLibrary(_ name: String, pkgConfig: String? = nil, debian: String? = n
 func cLibrary(_ name: String, link: [LinkerSetting]? = nil) -> Target { .target(name: name, linkerSettings: link) }
 
 @MainActor func library(_ name: String, _ settings: [SwiftSetting] = strict, data: [String] = []) -> Target {
-  .target(name: name, exclude: data, swiftSettings: settings)
+  .target(name: name, exclude: data, swiftSettings: settings + testable)
 }
 
 @MainActor func program(
   _ name: String, _ settings: [SwiftSetting] = strict, in folder: String? = nil, link: [LinkerSetting]? = nil
 ) -> Target {
-  .executableTarget(name: name, path: folder, swiftSettings: settings, linkerSettings: link)
+  .executableTarget(name: name, path: folder, swiftSettings: settings + testable, linkerSettings: link)
 }
 
 @MainActor func tests(_ name: String, _ settings: [SwiftSetting] = strict, data: [String] = []) -> Target {
-  .testTarget(name: name, exclude: data, swiftSettings: settings)
+  .testTarget(name: name, exclude: data, swiftSettings: settings + unoptimized)
 }
 
 extension Target {

@@ -131,7 +131,7 @@ precompile_headers() {
   export CCC_OVERRIDE_OPTIONS="# x-g X-index-store-path s/-std=c\\+\\+17/--config=$folder/options/"
 }
 
-# The quickest first debug build there is: one process for each module, and no debugging information.
+# The flags of a debug build that is made only once: one process for each module, and no debugging information.
 # shellcheck disable=SC2034
 quickest_build=(-debug-info-format none -Xswiftc -whole-module-optimization -Xswiftc -no-emit-module-separately-wmo
   -Xswiftc -num-threads -Xswiftc 2)
@@ -148,23 +148,47 @@ build_targets() (
   swift build --disable-build-manifest-caching "${@:2}" 2>&1 | sed -u '/is not used by any target$/d'
 )
 
-# build_release PRODUCT... : builds these with all optimizations.
-build_release() {
-  local product minutes=36 is_built=false
-  precompile_headers
+# announce_build PRODUCT... : says how long the release build of these will take.
+announce_build() {
+  local minutes=50
   if [ -e ".build/release/$1" ] || [ -e .build/release/martlet ]; then
     say "building $* incrementally"
   else
-    [ "$*" != martlet-store ] || minutes=20
-    say "building $*: a first build takes about $((minutes / $(nproc) + 1)) minutes on $(nproc) cores, or less"
-    # Together they keep all cores busy; `--product` takes only one.
-    [ $# -eq 1 ] || { build_targets "$*" -c release; is_built=true; }
+    [ "$*" != martlet-store ] || minutes=26
+    say "building $*: a first build takes up to $((minutes / $(nproc) + 1)) minutes on $(nproc) cores"
+  fi
+}
+
+stamp_programs() {
+  local product
+  for product in "$@"; do
+    case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
+  done
+}
+
+# build_release PRODUCT... : builds these programs in the release configuration.
+build_release() {
+  local product is_built=false
+  precompile_headers
+  announce_build "$@"
+  # Together they keep all cores busy; `--product` takes only one.
+  if [ $# -gt 1 ] && [ ! -e .build/release/martlet ]; then
+    build_targets "$*" -c release
+    is_built=true
   fi
   for product in "$@"; do
     # `build_targets` ignores a name that it doesn't know.
     if ! $is_built || [ ! -e ".build/release/$product" ]; then swift build -c release --product "$product"; fi
-    case $product in martlet | martlet-store) Scripts/prepare/stamp-build ".build/release/$product" ;; esac
   done
+  stamp_programs "$@"
+}
+
+# build_release_tests [TARGET...] : adds these tests and programs to the release build, or all of them.
+build_release_tests() {
+  precompile_headers
+  [ -e .build/release/martlet ] || [[ $# -gt 0 && " $* " != *" martlet "* ]] || announce_build martlet
+  build_targets "$*" -c release --build-tests
+  if [ $# -eq 0 ]; then stamp_programs martlet martlet-store; else stamp_programs "$@"; fi
 }
 
 # build_tests [TARGET...] : makes the debug build of the whole package with its tests, or of these targets alone.

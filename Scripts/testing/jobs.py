@@ -19,6 +19,8 @@ LOG = Path(f"{STEM}.log")
 LOGS = Path(f"{STEM}-logs")
 # A suite that hangs fails, so that the others are still reported.
 SILENT_MINUTES = 25
+# Most suites wait more than they compute. One more may start when this much of a core was spare for so many seconds.
+SPARE_CORES, SPARE_SECONDS = 0.7, 2
 
 
 def descendants(pid: int) -> list[int]:
@@ -91,12 +93,22 @@ class Job:
         return True
 
 
-def may_start(job: Job, running: list[Job], width: int) -> bool:
+def may_start(job: Job, running: list[Job], width: int, extra: int = 0) -> bool:
+    """`width` counts the cores. Up to `extra` more jobs may run, but those don't raise the limits of scarce tools."""
     if job.is_background:
         return True
     others = [other for other in running if not other.is_background]
-    return len(others) < width and all(
-        sum(tool in other.tools for other in others) < (1 if tool.exclusive else max(1, width // tool.cores)) for tool in job.tools)
+    limits = {tool: 1 if tool.exclusive else max(1, width // tool.cores) for tool in job.tools if tool.exclusive or tool.cores > 1}
+    return len(others) < width + extra and all(sum(tool in other.tools for other in others) < limit for tool, limit in limits.items())
+
+
+def spare_seconds() -> float:
+    """The time that this process's cores have spent idle, waiting for the disk, or on niced work such as background jobs."""
+    cores = {f"cpu{core}" for core in os.sched_getaffinity(0)}
+    rows = [row for row in map(str.split, Path("/proc/stat").read_text().splitlines()) if row[0] in cores]
+    # If the whole run is niced, niced time is the tests' own.
+    columns = (4, 5) if os.nice(0) > 0 else (2, 4, 5)
+    return sum(int(row[column]) for row in rows for column in columns) / os.sysconf("SC_CLK_TCK")
 
 
 class Pool:
@@ -106,15 +118,25 @@ class Pool:
         LOG.parent.mkdir(parents=True, exist_ok=True)
         LOG.write_text("")
 
-    def run(self, jobs: list[Job], width: int) -> None:
-        """Starts jobs in their order, `width` at a time, and returns when only background jobs are left."""
+    def run(self, jobs: list[Job], width: int, extra: int = 0) -> None:
+        """Starts jobs in their order, and returns when only background jobs are left.
+
+        `width` jobs run at a time, and up to `extra` more while the cores have time to spare.
+        """
         waiting = list(jobs)
+        since, spare = time.monotonic(), spare_seconds()
         while waiting or not all(job.is_background for job in self.running):
+            has_spare_time = False
+            if (elapsed := time.monotonic() - since) >= SPARE_SECONDS:
+                has_spare_time = spare_seconds() - spare >= SPARE_CORES * elapsed
+                since, spare = time.monotonic(), spare_seconds()
             for job in list(waiting):
-                if may_start(job, self.running, width):
+                if may_start(job, self.running, width, extra if has_spare_time else 0):
                     waiting.remove(job)
                     self.running.append(job)
                     job.start()
+                    # The next measurement must include this job's load.
+                    has_spare_time, since, spare = False, time.monotonic(), spare_seconds()
             self.collect()
 
     def drain(self) -> None:

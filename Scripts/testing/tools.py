@@ -25,10 +25,13 @@ class Tool:
     debian: Sequence[str] = ()
     fetch: str = ""
     advice: str = ""
-    # What is built for it: programs under test, products of the release build, and targets of the debug build.
+    # Whether `Scripts/run` installs it too, or whether it is a peer, a test machine or the browser, and so left to `--all`.
+    # A run without arguments installs the former, leaves out the latter, and uses any other tool if the machine has it.
+    from_run: bool = False
+    is_extra: bool = False
+    # What is built for it: the programs under test, and other programs of the release build.
     programs: Sequence[str] = ()
     products: Sequence[str] = ()
-    targets: Sequence[str] = ()
     # One suite at a time may use it: namespaces don't separate the cgroup of a node's pods.
     exclusive: bool = False
     # One suite at a time may use it for each so many cores.

@@ -124,7 +124,10 @@ struct StoreCommand: AsyncParsableCommand {
 
   /// Begins on the main thread, so that no other thread has taken an arena before their number is set.
   @MainActor func run() async throws {
-    let configuration = try StoreConfiguration(self)
+    try await run(StoreConfiguration(self))
+  }
+
+  @MainActor func run(_ configuration: StoreConfiguration) async throws {
     configuration.threads.configureProcess()
     try await serve(configuration)
   }

@@ -95,27 +95,8 @@ extension StoreConfiguration {
     maxTransactionOperations = flags.maxTxnOps
     operation = try StoreOperation(flags.operation, replica: &replica)
     replica.release = Version.martlet
-    #if DEBUG
-      replica.release = StoreFlags.environmentVariable("MARTLET_TEST_RELEASE") ?? replica.release
-      replica.levels = try StoreConfiguration.featureLevels()
-    #endif
     security = try StoreSecurity(flags.security)
   }
-
-  #if DEBUG
-    /// The feature levels that this member is to know. For tests of members of different releases the environment
-    /// may say so: `MARTLET_TEST_FEATURE_LEVELS=1-1` makes this release pass for one that knows no more.
-    private static func featureLevels() throws -> ClosedRange<FeatureLevel> {
-      guard let text = StoreFlags.environmentVariable("MARTLET_TEST_FEATURE_LEVELS") else {
-        return FeatureLevel.known
-      }
-      let numbers = text.split(separator: "-").compactMap { UInt16($0) }
-      guard numbers.count == 2, numbers[0] <= numbers[1] else {
-        throw UsageFailure("MARTLET_TEST_FEATURE_LEVELS must be of the form LOWEST-HIGHEST, not '\(text)'")
-      }
-      return FeatureLevel(numbers[0])...FeatureLevel(numbers[1])
-    }
-  #endif
 }
 
 extension StoreDiscovery {

@@ -32,18 +32,59 @@ import Testing
     #expect(try run(code).hasSuffix(passes ? "\nTrue\n" : "\nFalse\n"))
   }
 
-  @Test(arguments: [("", true), ("--debug", false)])
-  func theReleaseIsTestedUnlessTheFlagsSayOtherwise(flags: String, isRelease: Bool) throws {
+  @Test(arguments: [
+    ("--all", "martlet", "build_release_tests"), ("--unit", "python", "build_release_tests ATests"),
+    ("", "martlet", "build_release_tests ATests martlet martlet-store"),
+    ("--filter A", "martlet", "build_release_tests ATests martlet martlet-store"),
+    ("--integration --debug", "martlet", "build_tests ATests martlet martlet-store"),
+    ("--filter A", "python", "build_tests ATests"), ("--filter A --release", "python", "build_release_tests ATests"),
+  ])
+  func theReleaseIsTestedUnlessTheFlagsSayOtherwise(flags: String, tool: String, build: String) throws {
     let code = """
       os.environ.pop("MARTLET_BINARY", None)
-      os.makedirs(".build/release"); pathlib.Path(".build/release/martlet").touch(0o755)
-      builds = []
-      tools.call = lambda script, *targets: not builds.append((script.split()[0], targets))
-      sys.argv[1:] = "--integration \(flags)".split()
-      run_tests.build({"ATests"}, tools.resolve(["martlet"]), run_tests.parse_arguments()[0])
-      print(builds[0][0], "martlet" in builds[0][1], "MARTLET_BINARY" in os.environ)
+      for name in "release", "debug":
+          os.makedirs(f".build/{name}"); pathlib.Path(f".build/{name}/martlet").touch(0o755)
+      tools.call = lambda script, *targets: not print(script.split()[0], *targets)
+      sys.argv[1:] = "\(flags)".split()
+      program = run_tests.build({"ATests"}, tools.resolve(["\(tool)"]), run_tests.parse_arguments()[0])[0]
+      print(*(pathlib.Path(path).parent.name for path in (program, os.environ.get("MARTLET_BINARY", program))))
       """
-    #expect(try run(code).hasSuffix(isRelease ? "build_release True True\n" : "build_tests True False\n"))
+    let folders = build.hasPrefix("build_release") ? "release release" : "debug debug"
+    #expect(try run(code) == "\(build)\n\(folders)\n")
+  }
+
+  @Test(arguments: [
+    ("", "unit kubectl curl; kubectl"), ("--all", "unit kubectl curl chromium; chromium curl kubectl"),
+    ("--integration", "kubectl curl chromium; chromium curl kubectl"),
+    ("--filter .", "unit kubectl curl chromium older-build; chromium curl git kubectl older-build"),
+  ])
+  func aPlainRunInstallsOnlyWhatScriptsRunDoes(flags: String, chosenAndInstalled: String) throws {
+    let code = """
+      known = [catalog.Test("unit", "", pathlib.Path("A"), set())] + [
+          catalog.Test(name, "", pathlib.Path("Integration"), {name}) for name in "kubectl curl chromium older-build".split()]
+      installed = []
+      tools.provide = lambda wanted: installed.extend(sorted(tool.name for tool in wanted))
+      tools.call = lambda *_: True
+      sys.argv[1:] = "\(flags)".split()
+      options = run_tests.parse_arguments()[0]
+      chosen = run_tests.choose(known, options)
+      run_tests.prepare(chosen, options.is_basic)
+      print(" ".join(test.suite for test in chosen) + ";", *installed)
+      """
+    #expect(try run(code).split(separator: "\n").last == chosenAndInstalled[...])
+  }
+
+  /// Each job waits until all three have started, which is possible only beyond the width of one.
+  @Test(arguments: [(2, 2, true), (0, 2, false), (2, 1, false)])
+  func moreSuitesThanCoresRunOnlyInSpareTime(spareCores: Int, extra: Int, passes: Bool) throws {
+    let code = """
+      import time
+      jobs.SPARE_SECONDS = 0; jobs.spare_seconds = lambda: \(spareCores) * time.monotonic()
+      wait = 'touch $0; for _ in $(seq \(passes ? 600 : 10)); do [ -e a -a -e b -a -e c ] && exit; sleep 0.1; done; exit 1'
+      pool = jobs.Pool(); pool.run([jobs.Job(name, ["sh", "-c", wait, name], set()) for name in "abc"], 1, \(extra))
+      print(not any(job.failure for job in pool.ended))
+      """
+    #expect(try run(code).hasSuffix(passes ? "\nTrue\n" : "\nFalse\n"))
   }
 
   @Test func theReportShowsAFailureAmidLongOutput() throws {

@@ -11,14 +11,10 @@ public enum Peers {
     return url.path
   }()
 
-  /// The `martlet` under test: `MARTLET_BINARY`, which `Scripts/test` sets to the release build, or else the debug build.
-  public static let martlet = find([ProcessInfo.processInfo.environment["MARTLET_BINARY"], debugMartlet?.path])
+  /// The `martlet` under test: `MARTLET_BINARY`, or else the one that was built with the tests.
+  public static let martlet = find([ProcessInfo.processInfo.environment["MARTLET_BINARY"], built("martlet").path])
   /// The `martlet-store` beside it.
-  public static let martletStore: Program? = find([martlet, debugMartlet].map { $0.map { $0.path + "-store" } })
-  /// The `martlet` that was built with the running program. Only a debug build obeys the switches for tests.
-  public static let debugMartlet: Program? = find([
-    URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath().deletingLastPathComponent().path + "/martlet"
-  ])
+  public static let martletStore: Program? = find([martlet.map { $0.path + "-store" }, built("martlet-store").path])
   /// An older build of `martlet`, which `Scripts/find-bugs/upgrade-run` makes; nil unless `MARTLET_OLDER_BINARY` names it.
   public static let olderMartlet = find([ProcessInfo.processInfo.environment["MARTLET_OLDER_BINARY"]])
   /// The real etcd 3.5, which `Scripts/prepare/fetch-peers` fetches.
@@ -37,6 +33,12 @@ public enum Peers {
   public static let imageRegistry = find(["\(repository)/.cache/peers/docker-registry", "/usr/bin/docker-registry"])
   /// A Python with grpcio and grpcio-tools, which `Scripts/prepare/fetch-peers` sets up.
   public static let python = find(["\(repository)/.cache/venv/bin/python"])
+
+  /// A program of this package, from the same build as the running one.
+  public static func built(_ name: String) -> Program {
+    let folder: URL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath().deletingLastPathComponent()
+    return Program(path: "\(folder.path)/\(name)")
+  }
 
   /// A program of Kubernetes 1.34, such as `kube-scheduler` or `kubeadm`, which `Scripts/prepare/fetch-peers` fetches.
   public static func kubernetes(_ name: String) -> Program? {

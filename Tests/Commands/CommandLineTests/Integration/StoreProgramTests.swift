@@ -7,7 +7,7 @@ import Testing
 
 @testable import StoreCommands
 
-@Suite(.needs("martlet", "debug-build", "git")) struct StoreProgramTests {
+@Suite(.needs("martlet", "git")) struct StoreProgramTests {
   @Test func theLibraryHasTheDefaultsOfTheFlags() throws {
     let parsed = try StoreConfiguration(StoreCommand.parse([]))
     let plain = try StoreConfiguration(
@@ -34,7 +34,7 @@ import Testing
   @Test func aStampedProgramHasTheTimeOfItsCommitAsItsVersion() throws {
     let folder = TestFolder()
     let copy = Program(path: folder.path + "/martlet-store")
-    try Program(path: "/bin/cp").setUp([Peers.repository + "/.build/debug/martlet-store", copy.path])
+    try Program(path: "/bin/cp").setUp([try #require(Peers.martletStore).path, copy.path])
     try Program(path: Peers.repository + "/Scripts/prepare/stamp-build").setUp([copy.path])
     let time = try Program(path: "/usr/bin/env").run(
       ["TZ=UTC", "git", "-C", Peers.repository, "log", "-1", "--pretty=format:%cd", "--date=format-local:%Y%m%d%H%M%S"])

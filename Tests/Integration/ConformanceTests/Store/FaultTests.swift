@@ -27,14 +27,7 @@ extension StoreConformance {
 
 /// `martlet-faults`, which is built with the tests.
 enum FaultRunProgram {
-  static let program: Program = {
-    // Beside the test bundle.
-    let folder =
-      Bundle.allBundles.map(\.bundlePath).first { $0.hasSuffix(".xctest") }
-      .map { URL(fileURLWithPath: $0).deletingLastPathComponent().path }
-      ?? "\(Peers.repository)/.build/debug"
-    return Program(path: "\(folder)/martlet-faults")
-  }()
+  static let program: Program = Peers.built("martlet-faults")
 
   /// Why it can't run here, nil if it can.
   static let obstacle: String? = {

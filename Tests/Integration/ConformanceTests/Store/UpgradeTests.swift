@@ -3,17 +3,18 @@ import TestKit
 import Testing
 
 extension StoreConformance {
-  /// Members that know different feature levels, as those of different releases do. The environment makes this
-  /// release pass for an older or a newer one (`StoreConfiguration.featureLevels`).
-  @Suite(.serialized, .needs("debug-build", "etcdctl"))
+  /// Members that know different feature levels, as those of different releases do. `martlet-level-fixture` is
+  /// this release's store, which can pass for an older or a newer one.
+  @Suite(.serialized, .needs("martlet", "etcdctl"))
   struct Upgrades {
     /// The newest feature level that this release knows.
     private static let newest = 6
+    private let fixture = Peers.built("martlet-level-fixture")
 
     @Test(
       "A cluster is upgraded member by member while it serves, and rises when the last one is new")
     func rolling() throws {
-      let cluster = try StoreCluster(members: 3, environment: Self.knowing("1-1"), program: Peers.debugMartlet)
+      let cluster = try StoreCluster(members: 3, environment: Self.knowing("1-1"), program: fixture)
       let ctl = Etcdctl(endpoints: cluster.endpoints)
       try ctl(["put", "before", "1"])
       for index in 0..<3 {
@@ -23,7 +24,7 @@ extension StoreConformance {
           .map { cluster.members[$0].endpoint }.joined(separator: ",")
         let answer = try Etcdctl(endpoints: others)(["put", "during", "\(index)"])
         #expect(answer == "OK\n", "\(cluster.members.indices.map { cluster.log(of: $0) })")
-        try cluster.start(index, environment: [:])
+        try cluster.start(index, environment: [:], program: Peers.martlet)
         try cluster.waitUntilHealthy()
         let answerOfAll = try ctl(["put", "mixed", "\(index)"])
         #expect(answerOfAll == "OK\n")
@@ -50,10 +51,10 @@ extension StoreConformance {
     @Test(
       "A member of a release that the cluster has left behind stops, and says which one it takes")
     func tooOld() throws {
-      let cluster = try StoreCluster(members: 3, program: Peers.debugMartlet)
+      let cluster = try StoreCluster(members: 3)
       try raised(cluster)
       _ = cluster.stop(2)
-      try cluster.start(2, environment: Self.knowing("1-1"))
+      try cluster.start(2, environment: Self.knowing("1-1"), program: fixture)
       #expect(waitUntil(seconds: 15) { cluster.members[2].process?.isRunning == false })
       #expect(cluster.members[2].process?.status == 1)
       #expect(
@@ -62,16 +63,16 @@ extension StoreConformance {
         ),
         "\(cluster.log(of: 2))")
       // Its data is untouched: the release that knows the level goes on with it.
-      try cluster.start(2, environment: [:])
+      try cluster.start(2, environment: [:], program: Peers.martlet)
       try cluster.waitUntilHealthy()
     }
 
     @Test("A member of a release that no longer knows the cluster's level doesn't start")
     func tooNew() throws {
-      let cluster = try StoreCluster(members: 1, program: Peers.debugMartlet)
+      let cluster = try StoreCluster(members: 1)
       try raised(cluster)
       _ = cluster.stop(0)
-      try cluster.start(0, environment: Self.knowing("\(Self.newest + 1)-\(Self.newest + 2)"))
+      try cluster.start(0, environment: Self.knowing("\(Self.newest + 1)-\(Self.newest + 2)"), program: fixture)
       #expect(waitUntil(seconds: 15) { cluster.members[0].process?.isRunning == false })
       #expect(
         cluster.log(of: 0).contains(
