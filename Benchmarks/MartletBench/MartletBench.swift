@@ -1,5 +1,4 @@
 import ArgumentParser
-import LoadGenerator
 
 @main
 struct MartletBench: AsyncParsableCommand {

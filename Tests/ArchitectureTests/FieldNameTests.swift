@@ -39,7 +39,7 @@ import Testing
 
   /// Which fields the schema has within which, as `spec.replicas`, and the fields whose keys are the users' own.
   static func published() throws -> (nested: Set<String>, maps: Set<String>, names: Set<String>) {
-    let path = Peers.repository + "/Sources/Orchestrator/API/KubeKinds/Schema/SchemaTable.swift"
+    let path = Peers.repository + "/Sources/Orchestrator/API/KubeSchema/Schema/SchemaTable.swift"
     var types: [Substring: [(name: Substring, type: Substring)]] = [:]
     var current: Substring = ""
     for line in try String(contentsOfFile: path, encoding: .utf8).split(separator: "\n") {

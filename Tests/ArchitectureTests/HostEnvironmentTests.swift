@@ -11,7 +11,7 @@ import Testing
 
   /// They serve real sockets, so the simulator never runs them.
   static let sockets: Set<String> = [
-    "APIServer/NodeConnection.swift", "APIServer/NodeUpgrade.swift", "Controllers/NodeAddressProof.swift",
+    "RequestHandlers/NodeConnection.swift", "RequestHandlers/NodeUpgrade.swift", "Controllers/NodeAddressProof.swift",
     "NodeAgent/GRPCHealthCheck.swift", "NodeAgent/DoctorSocket.swift", "ServiceProxy/DatagramForwarder.swift",
     "ServiceProxy/Frontend.swift", "ServiceProxy/SessionAffinity.swift", "ServiceProxy/UserspaceProxy.swift",
   ]
@@ -23,7 +23,10 @@ import Testing
     }
   }
 
-  @Test(arguments: ["KubeClient", "Controllers", "Scheduler", "NodeAgent", "APIServer", "VolumeMounts", "ServiceProxy"])
+  @Test(arguments: [
+    "KubeClient", "Controllers", "Scheduler", "NodeAgent", "RequestHandlers", "APIServer", "VolumeMounts",
+    "ServiceProxy",
+  ])
   func noDirectClockSleepOrRandomNumber(target: String) throws {
     for (name, text) in try #require(Manifest.ours.targets[target]).files() where !Self.sockets.contains(name) {
       #expect(Self.directCalls(in: text) == [], "\(name)")

@@ -108,7 +108,7 @@ import Testing
   func aChangeInValidationDoesNotRebuild(target: String) {
     // The scheduler evaluates the selectors of devices.
     let needed: Set = target == "Scheduler" ? ["KubeAPI", "CEL"] : ["KubeAPI"]
-    #expect(Self.closure(of: target).intersection(["KubeAPI", "KubeKinds", "CEL"]) == needed)
+    #expect(Self.closure(of: target).intersection(["KubeAPI", "KubeSchema", "CEL"]) == needed)
   }
 
   @Test func theStoresProgramBuildsNoOrchestrator() {
@@ -138,7 +138,7 @@ import Testing
   @Test func nothingUsesFoundationsProcess() throws {
     let files = try Manifest.ours.targets.values.filter { $0.name != "ArchitectureTests" }.flatMap { try $0.files() }
     let users = files.filter { strstr($0.text, " Process()") != nil || strstr($0.text, " Process.run(") != nil }
-    #expect(users.map(\.name).sorted() == ["LoadGenerator/Probe.swift", "martlet-faults/Isolation.swift"])
+    #expect(users.map(\.name).sorted() == ["martlet-bench/Probe.swift", "martlet-faults/Isolation.swift"])
   }
 
   /// Inside of such a module, `Module.Type` would mean a member of the type.

@@ -1,5 +1,5 @@
-import APIServer
 import KubeClient
+import RequestHandlers
 
 /// What an API server's metrics say about its encryption at rest.
 struct EncryptionReport {

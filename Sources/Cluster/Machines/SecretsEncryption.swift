@@ -1,9 +1,9 @@
-import APIServer
 import Diagnostics
 import Foundation
 import KubeAPI
 import KubeClient
 import Primitives
+import RequestHandlers
 
 /// The steps of `martlet secrets-encrypt`.
 public struct SecretsEncryption {

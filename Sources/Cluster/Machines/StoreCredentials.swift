@@ -1,7 +1,7 @@
-import APIServer
 import EtcdTransport
 import Linux
 import Primitives
+import RequestHandlers
 
 /// The certificate with which a machine's store member and its peers authenticate each other: `DATA/pki/etcd`.
 ///

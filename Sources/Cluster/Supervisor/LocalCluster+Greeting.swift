@@ -1,4 +1,3 @@
-import APIServer
 import ClusterPlan
 import Diagnostics
 import Foundation
@@ -7,6 +6,7 @@ import Logging
 import Machines
 import NodeNetwork
 import Primitives
+import RequestHandlers
 import StoreMember
 
 /// What the user reads.

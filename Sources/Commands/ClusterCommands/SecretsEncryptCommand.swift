@@ -1,6 +1,6 @@
-import APIServer
 import ArgumentParser
 import Machines
+import RequestHandlers
 import Supervisor
 
 /// `martlet secrets-encrypt`: turns encryption at rest on and rotates its key while the cluster runs.

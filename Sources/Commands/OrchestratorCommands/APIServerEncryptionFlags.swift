@@ -1,6 +1,7 @@
 import APIServer
 import ArgumentParser
 import Primitives
+import RequestHandlers
 
 /// Encryption at rest, by kube-apiserver's flags.
 struct APIServerEncryptionFlags: ParsableArguments {

@@ -2,6 +2,7 @@ import APIServer
 import ArgumentParser
 import Foundation
 import Primitives
+import RequestHandlers
 
 /// Who the API server is and whom it knows, by kube-apiserver's flags.
 ///

@@ -1,6 +1,6 @@
-import APIServer
 import EtcdTransport
 import Primitives
+import RequestHandlers
 
 /// An API server's connection to the ``ModelStore``, with the timeouts and errors of `StoreClient`.
 package struct StoreConnection: ObjectStore {

@@ -1,4 +1,3 @@
-import APIServer
 import ClusterPlan
 import Foundation
 import KubeAPI
@@ -6,6 +5,7 @@ import Linux
 import NodeAgent
 import PKI
 import Primitives
+import RequestHandlers
 import Testing
 import X509
 

@@ -2,6 +2,7 @@ import Logging
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite struct AccessSettingsTests {
   private static let kubeconfig: String = "clusters: [{cluster: {server: 'https://hook.invalid/review'}}]"

@@ -2,6 +2,7 @@ import KubeAPI
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("The administrator's generations", .timeLimit(.minutes(1)))
 struct AdministratorTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Large request bodies", .timeLimit(.minutes(1)))
 struct BodyLimiterTests {

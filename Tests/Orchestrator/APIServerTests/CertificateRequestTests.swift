@@ -1,8 +1,9 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("A request for a certificate") struct CertificateRequestTests {
   @Test("says who asks, whatever its body claims")

@@ -1,6 +1,6 @@
-import APIServer
 import Foundation
 import HTTPServer
+import RequestHandlers
 import Testing
 
 @Suite("The cluster's certificates")

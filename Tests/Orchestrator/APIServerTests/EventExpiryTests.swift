@@ -1,9 +1,9 @@
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Logging
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite(.timeLimit(.minutes(1))) struct EventExpiryTests {
   @Test func `old events and deleted kinds are forgotten, and no watch skips them`() async throws {

@@ -3,7 +3,7 @@ import KubeAPI
 import KubeClient
 import Synchronization
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// A server of another group on this machine's loopback, over TLS, which remembers what it was asked.
 final class ExtensionFixture: Sendable {

@@ -1,7 +1,7 @@
 import KubeAPI
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Sets of fields")
 struct FieldSetTests {

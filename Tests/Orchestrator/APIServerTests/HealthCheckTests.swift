@@ -2,13 +2,13 @@ import Glibc
 import HTTPServer
 import HostEnvironment
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Logging
 import Primitives
 import Synchronization
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite(.timeLimit(.minutes(1))) struct HealthCheckTests {
   private let cache: WatchCache = WatchCache(

@@ -3,7 +3,7 @@ import NIOCore
 import NIOPosix
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Renewals of nodes' leases", .timeLimit(.minutes(1)))
 struct HeartbeatTests {

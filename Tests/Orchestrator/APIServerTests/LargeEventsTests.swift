@@ -2,7 +2,7 @@ import HTTPServer
 import Synchronization
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Large watch events", .timeLimit(.minutes(1)))
 struct LargeEventsTests {

@@ -1,6 +1,6 @@
-import APIServer
 import EtcdTransport
 import Primitives
+import RequestHandlers
 import Synchronization
 import Testing
 

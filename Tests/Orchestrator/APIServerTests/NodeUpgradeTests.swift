@@ -5,7 +5,7 @@ import NIOPosix
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// Connections to nodes and other servers that leave HTTP.
 @Suite("An upgraded connection", .timeLimit(.minutes(1)))

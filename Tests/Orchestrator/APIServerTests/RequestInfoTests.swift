@@ -1,7 +1,7 @@
 import HTTPServer
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("What a request wants")
 struct RequestInfoTests {

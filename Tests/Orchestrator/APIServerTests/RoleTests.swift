@@ -1,10 +1,10 @@
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Logging
 import Primitives
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// What the roles in the cache allow.
 @Suite("Roles", .timeLimit(.minutes(1)))

@@ -1,9 +1,10 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Primitives
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// What a runtime class does to new pods. There is one class, `sandboxed`, with an overhead, a node selector and a
 /// toleration.

@@ -4,6 +4,7 @@ import KubeClient
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("The API server's files, as people save them", .timeLimit(.minutes(2)))
 struct SavedFileTests {

@@ -1,9 +1,10 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Primitives
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// What the admission gives new pods of their service account. Accounts: `default`, `quiet`
 /// (automountServiceAccountToken: false) and `puller` (with imagePullSecrets).

@@ -1,8 +1,9 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Structured merge")
 struct StructuredMergeTests {

@@ -1,12 +1,12 @@
 import EtcdTransport
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Logging
 import Primitives
 import Synchronization
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("The watch cache", .timeLimit(.minutes(1)))
 struct WatchCacheTests {

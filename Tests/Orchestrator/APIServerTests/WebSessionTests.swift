@@ -5,6 +5,7 @@ import Synchronization
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// The cases that need a fake clock or access to the store. `BrowserTests` has the rest, with real servers.
 @Suite("Links and sessions of the web page", .timeLimit(.minutes(1)))

@@ -1,10 +1,11 @@
 import HTTPServer
 import KubeAPI
 import KubeClient
-import KubeKinds
+import KubeSchema
 import Synchronization
 
-@testable import APIServer
+@testable import KubeKinds
+@testable import RequestHandlers
 
 /// A webhook on this machine's loopback, over TLS, which remembers what it was asked.
 final class WebhookFixture: Sendable {

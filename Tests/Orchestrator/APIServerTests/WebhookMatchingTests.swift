@@ -1,8 +1,9 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// What of a request decides whether a webhook is asked, in which version, and what becomes of its answer.
 @Suite("An admission webhook")

@@ -1,7 +1,9 @@
 import Testing
 
 @testable import KubeAPI
+@testable import KubeDiscovery
 @testable import KubeKinds
+@testable import KubeSchema
 
 /// What is made of the definitions of custom kinds.
 @Suite("Custom kinds") struct CustomKindTests {

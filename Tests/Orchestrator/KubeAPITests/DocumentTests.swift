@@ -1,5 +1,7 @@
 import KubeAPI
+import KubeDiscovery
 import KubeKinds
+import KubeSchema
 import Testing
 
 @Suite struct DocumentTests {

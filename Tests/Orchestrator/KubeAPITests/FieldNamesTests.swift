@@ -1,6 +1,6 @@
 import Testing
 
-@testable import KubeKinds
+@testable import KubeSchema
 
 @Suite("A type's fields")
 struct FieldNamesTests {

@@ -1,8 +1,10 @@
 import CEL
 import Testing
 
+@testable import CommonKinds
 @testable import KubeAPI
 @testable import KubeKinds
+@testable import KubeSchema
 
 /// Small requests that stand for gigabytes of defaults, errors or paths.
 @Suite("What a request grows into", .timeLimit(.minutes(60))) struct GrowthTests {

@@ -1,6 +1,7 @@
 import Foundation
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import TestKit
 import Testing
 

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import KubeYAML
 import Testing
 

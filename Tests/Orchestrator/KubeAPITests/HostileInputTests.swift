@@ -1,5 +1,5 @@
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import KubeYAML
 import Primitives
 import Testing

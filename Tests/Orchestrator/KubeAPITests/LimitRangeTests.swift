@@ -1,5 +1,5 @@
+import CommonKinds
 import KubeAPI
-import KubeKinds
 import Testing
 
 /// What the limit ranges of a namespace make of pods and claims.

@@ -1,6 +1,9 @@
 import KubeAPI
-import KubeKinds
+import KubeDiscovery
 import Testing
+
+@testable import KubeKinds
+@testable import KubeSchema
 
 @Suite("OpenAPI v2")
 struct OpenAPIVersion2Tests {

@@ -3,6 +3,7 @@ import Testing
 
 @testable import KubeAPI
 @testable import KubeKinds
+@testable import KubeSchema
 
 @Suite struct PatchTests {
   /// Many operations on a large list take time for the operations, not for copies of the list.

@@ -1,7 +1,7 @@
 import Testing
 
+@testable import CommonKinds
 @testable import KubeAPI
-@testable import KubeKinds
 
 /// What the Pod Security Standards forbid, in Kubernetes' words.
 @Suite("Pod security") struct PodSecurityTests {

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Testing
 
 /// Kubernetes' protobuf bodies. Whole objects from real clients are in APIServerTests' transcripts.

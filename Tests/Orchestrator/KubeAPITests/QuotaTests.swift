@@ -1,5 +1,5 @@
+import CommonKinds
 import KubeAPI
-import KubeKinds
 import Testing
 
 /// What objects use of quotas, and what becomes of writes.

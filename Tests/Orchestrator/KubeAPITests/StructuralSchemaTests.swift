@@ -2,6 +2,7 @@ import Testing
 
 @testable import KubeAPI
 @testable import KubeKinds
+@testable import KubeSchema
 
 /// The expected values and texts are those of kube-apiserver 1.34. Schemas and values are JSON with single quotes.
 @Suite("Schemas of custom kinds") struct StructuralSchemaTests {

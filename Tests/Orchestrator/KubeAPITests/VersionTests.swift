@@ -3,7 +3,9 @@ import Primitives
 import TestKit
 import Testing
 
+@testable import CommonKinds
 @testable import KubeKinds
+@testable import KubeSchema
 
 /// What differs between the served versions of Kubernetes.
 @Suite struct VersionTests {

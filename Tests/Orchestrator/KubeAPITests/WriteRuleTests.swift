@@ -1,5 +1,7 @@
+import CommonKinds
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Primitives
 import Testing
 

@@ -1,9 +1,9 @@
-import APIServer
 import ClusterPlan
 import Diagnostics
 import Foundation
 import KubeClient
 import Primitives
+import RequestHandlers
 
 /// Carries out a `RotationPlan`, on any one control-plane machine. All its state is in the cluster.
 public final class CertificateRotation {

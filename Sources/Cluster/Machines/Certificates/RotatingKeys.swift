@@ -1,4 +1,3 @@
-import APIServer
 import ClusterPlan
 import ClusterSettings
 import Crypto
@@ -6,6 +5,7 @@ import Foundation
 import Linux
 import PKI
 import Primitives
+import RequestHandlers
 import SwiftASN1
 import TextFiles
 import X509

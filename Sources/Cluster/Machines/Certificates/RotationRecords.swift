@@ -1,9 +1,9 @@
-import APIServer
 import ClusterPlan
 import ClusterSettings
 import EtcdTransport
 import Foundation
 import Primitives
+import RequestHandlers
 
 /// The store's records through which `martlet certificate` and the control-plane machines' supervisors talk.
 ///

@@ -1,4 +1,3 @@
-import APIServer
 import ClusterPlan
 import ClusterSettings
 import Diagnostics
@@ -11,6 +10,7 @@ import Logging
 import NodeAgent
 import PKI
 import Primitives
+import RequestHandlers
 
 /// Makes a machine a member of a cluster, before `martlet up` starts its parts. Does nothing on one that is a member.
 ///

@@ -2,6 +2,7 @@ import HostEnvironment
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 import Logging
 import Primitives
 

@@ -1,6 +1,7 @@
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 import Synchronization
 
 /// Empties namespaces that are being deleted.

@@ -1,6 +1,7 @@
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 
 /// Finds the owners to look at when an object changes: the scaffolding that controllers share.
 extension ControllerContext {

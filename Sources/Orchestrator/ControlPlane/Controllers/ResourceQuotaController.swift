@@ -1,6 +1,8 @@
+import CommonKinds
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 
 /// Counts what quotas bound: when a quota is made or changed, and now and then.
 ///

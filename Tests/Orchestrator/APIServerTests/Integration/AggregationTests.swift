@@ -8,6 +8,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// An API server in front of another one, which serves a group of its own.
 @Suite("Servers of other groups", .timeLimit(.minutes(2)), .needs("curl"))

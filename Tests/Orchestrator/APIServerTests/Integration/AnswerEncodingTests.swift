@@ -4,7 +4,7 @@ import KubeAPI
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("An answer's form", .timeLimit(.minutes(1)), .needs("curl"))
 struct AnswerEncodingTests {

@@ -9,6 +9,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("The audit log", .timeLimit(.minutes(2)), .needs("curl"))
 struct AuditTests {

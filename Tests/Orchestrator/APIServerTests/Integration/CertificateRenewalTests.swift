@@ -3,6 +3,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// Certificates that are about to end while the server runs.
 @Suite("The server's certificate", .timeLimit(.minutes(1)), .needs("curl", "openssl"))

@@ -9,6 +9,7 @@ import Testing
 
 @testable import APIServer
 @testable import Machines
+@testable import RequestHandlers
 
 @Suite("A setting of the whole cluster", .timeLimit(.minutes(2)), .needs("curl"))
 struct ClusterSettingTests {

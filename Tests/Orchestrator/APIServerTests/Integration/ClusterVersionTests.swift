@@ -5,6 +5,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("The cluster's version", .timeLimit(.minutes(3)), .needs("curl"))
 struct ClusterVersionTests {

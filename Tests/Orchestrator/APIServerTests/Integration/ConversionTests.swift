@@ -4,7 +4,7 @@ import KubeClient
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// A custom kind whose `v1` has an `address` where `v2`, which the store has, has `host` and `port`.
 @Suite("Conversion webhooks", .timeLimit(.minutes(2)), .needs("curl"))

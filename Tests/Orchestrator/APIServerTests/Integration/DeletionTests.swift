@@ -2,10 +2,11 @@ import HTTPServer
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// What a DELETE asks for, and what becomes of dependents when it says nothing of them.
 @Suite("Deletion", .needs("curl")) struct DeletionTests {

@@ -4,6 +4,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Dual-stack Services", .timeLimit(.minutes(5)), .needs("curl"))
 struct DualStackTests {

@@ -5,7 +5,7 @@ import Primitives
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// Earlier releases stored zeros that mean nothing, and filled in less. What they stored must not look changed.
 @Suite("An object of an earlier release", .timeLimit(.minutes(1)), .needs("curl"))

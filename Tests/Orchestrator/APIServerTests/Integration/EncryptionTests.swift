@@ -5,7 +5,7 @@ import KubeClient
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Encryption at rest", .timeLimit(.minutes(2)), .needs("curl"))
 struct EncryptionTests {

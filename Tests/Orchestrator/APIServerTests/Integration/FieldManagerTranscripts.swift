@@ -1,11 +1,11 @@
 import Dispatch
 import Foundation
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// Applies, updates and their owners, with the answers that kube-apiserver 1.34 gave.
 ///

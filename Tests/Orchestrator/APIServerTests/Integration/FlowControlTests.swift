@@ -6,6 +6,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Priority and fairness", .timeLimit(.minutes(2)), .needs("curl"))
 struct FlowControlTests {

@@ -3,6 +3,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// A server whose identity others have made, as Kubernetes' envtest does it.
 @Suite("A server with certificates of others", .timeLimit(.minutes(1)), .needs("curl"))

@@ -3,7 +3,7 @@ import KubeAPI
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// Keys that others made, as kubeadm does.
 @Suite("Given keys", .timeLimit(.minutes(2)), .needs("curl", "openssl"))

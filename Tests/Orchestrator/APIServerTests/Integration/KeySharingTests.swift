@@ -8,6 +8,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Encryption keys of several machines", .timeLimit(.minutes(2)), .needs("curl"))
 struct KeySharingTests {

@@ -1,8 +1,10 @@
-import APIServer
 import Dispatch
 import Foundation
+import RequestHandlers
 import TestKit
 import Testing
+
+@testable import APIServer
 
 /// What the real kubectl prints against the API server, on a real etcd where there is one.
 ///

@@ -1,11 +1,11 @@
 import KubeAPI
 import KubeClient
-import KubeKinds
+import KubeSchema
 import Logging
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("A long list", .timeLimit(.minutes(2)), .needs("curl"))
 struct LongListTests {

@@ -5,8 +5,8 @@ import Logging
 import TestKit
 import Testing
 
-@testable import APIServer
 @testable import Manifests
+@testable import RequestHandlers
 
 @Suite("A folder of manifests", .timeLimit(.minutes(2)), .needs("curl"))
 struct ManifestTests {

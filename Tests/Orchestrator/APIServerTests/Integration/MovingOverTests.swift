@@ -1,11 +1,11 @@
 import EtcdTransport
 import Foundation
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// One store, served in turn by this API server and by the real kube-apiserver.
 @Suite("A cluster moves over", .timeLimit(.minutes(5)), .needs("curl", "openssl"))

@@ -3,7 +3,7 @@ import KubeClient
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// The expected objects and texts are those of kube-apiserver 1.34.
 @Suite("Mutating admission policies", .timeLimit(.minutes(2)), .needs("curl"))

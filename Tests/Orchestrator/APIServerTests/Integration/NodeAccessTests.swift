@@ -1,10 +1,11 @@
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("What a node's credentials and the API server's name give", .timeLimit(.minutes(2)), .needs("curl"))
 struct NodeAccessTests {

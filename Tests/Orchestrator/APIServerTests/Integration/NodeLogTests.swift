@@ -6,6 +6,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// `kubectl logs` through the API server to a node, played by a listener of this test.
 @Suite("Logs", .serialized, .timeLimit(.minutes(2)), .needs("curl"))

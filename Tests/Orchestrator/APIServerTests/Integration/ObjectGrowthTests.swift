@@ -3,7 +3,7 @@ import KubeClient
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("An object that defaults make large", .timeLimit(.minutes(2)), .needs("curl"))
 struct ObjectGrowthTests {

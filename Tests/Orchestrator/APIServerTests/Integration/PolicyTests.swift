@@ -1,10 +1,11 @@
 import KubeAPI
 import KubeClient
-import KubeKinds
+import KubeSchema
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import KubeKinds
+@testable import RequestHandlers
 
 /// An API server with policies; what kubectl shows of them is in `Golden/policies.txt`.
 @Suite("Admission policies of a server", .timeLimit(.minutes(2)), .needs("curl"))

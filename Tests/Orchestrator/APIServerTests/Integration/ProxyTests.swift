@@ -4,7 +4,7 @@ import KubeAPI
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// Requests that go through the API server to pods.
 @Suite("A proxied request", .timeLimit(.minutes(1)), .needs("curl"))

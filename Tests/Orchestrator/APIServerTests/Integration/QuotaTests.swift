@@ -4,7 +4,7 @@ import Synchronization
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// What a quota says is used is what there is, however many write at once, and through however many servers.
 @Suite("A quota", .timeLimit(.minutes(2)), .needs("curl"))

@@ -3,7 +3,7 @@ import Synchronization
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 @Suite("The end of a request", .timeLimit(.minutes(1)), .serialized, .needs("curl"))
 struct RequestEndTests {

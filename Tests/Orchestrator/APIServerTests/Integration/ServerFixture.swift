@@ -7,6 +7,7 @@ import Primitives
 import Synchronization
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// An API server in this process, on a store in memory or a real one, with a clock that stands still and
 /// identifiers that count up, so that transcripts come out alike.

@@ -7,6 +7,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 @Suite("Several API servers", .timeLimit(.minutes(2)), .needs("curl"))
 struct SeveralServersTests {

@@ -4,6 +4,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// What a start of the server makes of the standard roles and bindings that are there.
 @Suite("Standard roles", .timeLimit(.minutes(2)), .needs("curl"))

@@ -3,6 +3,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// What clients without rights can and can't do to a server.
 @Suite(.timeLimit(.minutes(2)), .needs("curl")) struct StrangerTests {

@@ -5,6 +5,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// How others find out whether a service account's token is genuine.
 @Suite("Service account tokens", .timeLimit(.minutes(1)), .needs("curl"))

@@ -6,6 +6,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// Admission and authorization that differ between versions. The cases of one version share a server.
 @Suite("Access by version", .timeLimit(.minutes(3)), .needs("curl"))

@@ -3,7 +3,7 @@ import KubeClient
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// An API server that asks webhooks, which are servers of this test.
 @Suite("Admission webhooks", .timeLimit(.minutes(2)), .needs("curl"))

@@ -2,13 +2,13 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import KubeClient
-import KubeKinds
+import KubeSchema
 import Primitives
 import Synchronization
 import TestKit
 import Testing
 
-@testable import APIServer
+@testable import RequestHandlers
 
 /// Protobuf answers, and watches on WebSockets. `Scripts/find-bugs/protobuf-fields` checks each field's number.
 @Suite("On the wire", .timeLimit(.minutes(2)), .needs("curl"))

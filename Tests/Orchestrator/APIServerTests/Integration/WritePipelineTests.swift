@@ -4,6 +4,7 @@ import TestKit
 import Testing
 
 @testable import APIServer
+@testable import RequestHandlers
 
 /// Creates and updates take the same steps, in kube-apiserver's order.
 @Suite("The write pipeline", .timeLimit(.minutes(2)), .needs("curl"))

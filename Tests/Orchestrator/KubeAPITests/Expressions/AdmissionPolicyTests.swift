@@ -1,5 +1,5 @@
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Testing
 
 /// What a ValidatingAdmissionPolicy says of a request.

@@ -2,7 +2,7 @@ import CEL
 import Testing
 
 @testable import KubeAPI
-@testable import KubeKinds
+@testable import KubeSchema
 
 /// The functions that Kubernetes adds to expressions and that know its types. Source: Kubernetes, "Common Expression
 /// Language in Kubernetes".

@@ -4,6 +4,7 @@ import Testing
 
 @testable import KubeAPI
 @testable import KubeKinds
+@testable import KubeSchema
 
 /// The expected numbers and texts are those of kube-apiserver 1.34.
 @Suite("The estimated cost of a rule") struct RuleCostTests {

@@ -1,8 +1,11 @@
 import Foundation
 import KubeAPI
+import KubeDiscovery
 import KubeKinds
 import TestKit
 import Testing
+
+@testable import KubeSchema
 
 /// The definitions that Kubernetes publishes; nil where they weren't fetched.
 private func officialSchema(_ version: KubernetesVersion) -> Value? {

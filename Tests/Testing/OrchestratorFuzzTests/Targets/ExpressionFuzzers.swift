@@ -2,7 +2,7 @@ import Primitives
 
 @testable import CEL
 @testable import KubeAPI
-@testable import KubeKinds
+@testable import KubeSchema
 @testable import Patterns
 
 /// A CEL expression is either rejected with the position of its error, or means the same in parentheses. Its cost is

@@ -1,6 +1,6 @@
 import Glibc
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Primitives
 
 /// Label and field selectors read the same when written again, as clients and the watch cache write them. A JSONPath

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeKinds
+import KubeSchema
 import Primitives
 
 /// The steps of a create, from JSON to validation. Decoding and defaults change nothing the second time, and a valid

@@ -3,8 +3,8 @@ import HTTPServer
 import KubeAPI
 import Primitives
 
-@testable import APIServer
 @testable import Images
+@testable import RequestHandlers
 @testable import ReverseProxy
 
 /// A request's target. The path that the Ingress matches has no dot segments, and the target that it forwards matches the

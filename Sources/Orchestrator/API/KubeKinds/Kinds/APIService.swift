@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Who serves a version of an API group: this server, or one behind a Service. Source: Kubernetes, "Kubernetes API
 /// Aggregation Layer".

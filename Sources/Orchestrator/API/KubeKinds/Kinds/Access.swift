@@ -1,14 +1,8 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 // Roles and who has them. Source: Kubernetes, "Using RBAC Authorization".
-
-extension Names {
-  /// What is wrong with a name that only has to fit into a path: `system:node` is one.
-  static func pathSegmentProblems(_ name: String) -> [String] {
-    if name == "." || name == ".." { return ["may not be '\(name)'"] }
-    return ["/", "%"].filter { name.contains($0) }.map { "may not contain '\($0)'" }
-  }
-}
 
 struct RoleStrategy: ResourceStrategy {
   let allowsCreateOnUpdate: Bool = true

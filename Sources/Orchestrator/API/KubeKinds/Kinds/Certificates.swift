@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Requests for certificates: made by anybody who may, judged through the subresource `approval`, answered by a
 /// signer through the subresource `status`. Source: Kubernetes, "Certificates and Certificate Signing Requests".

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// How the objects of a custom kind get from one version to another: `spec.conversion` of its definition.
 ///

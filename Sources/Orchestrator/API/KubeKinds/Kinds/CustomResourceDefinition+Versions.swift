@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 extension CustomResourceDefinitionView {
   /// A member of each version, and where errors say that it is: Kubernetes keeps what all versions have in common in a

@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 /// Definitions of custom kinds. The API server serves a kind from the moment that it knows its definition, unless
 /// another kind has its names (`acceptNames`).
@@ -131,14 +133,5 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     let found = problems(definition)
     if found.isEmpty { return errors }
     return errors + found.tolerating(problems(old))
-  }
-}
-
-extension Names {
-  /// What is wrong with the name of a kind: one text at most.
-  static func kindProblems(_ kind: String) -> [String] {
-    let problems = serviceNameProblems(kind.lowercased())
-    return problems.isEmpty
-      ? [] : ["may have mixed case, but should otherwise match: \(problems.joined(separator: ","))"]
   }
 }

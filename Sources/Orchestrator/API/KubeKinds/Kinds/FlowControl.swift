@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Which requests belong together, and which of them go first: the API server's `FlowController` acts on these objects.
 /// Source: Kubernetes, "API Priority and Fairness".

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Which requests are of which priority level.
 struct FlowSchemaStrategy: ResourceStrategy {

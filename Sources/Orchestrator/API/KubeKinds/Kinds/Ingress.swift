@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 import Primitives
 
 // Kinds of networking.k8s.io, which controllers of the user's choice act on.
@@ -110,7 +112,7 @@ struct IngressStrategy: VersionedStrategy {
       validation.errors.append(.required(place.child("name")))
     } else {
       validation.check(name, place.child("name")) {
-        ServiceStrategy(version: version).nameProblems($0, isPrefix: false)
+        CommonStrategy.service.at(version).nameProblems($0, isPrefix: false)
       }
     }
     let hasNumber = port["number"].integer ?? 0 != 0

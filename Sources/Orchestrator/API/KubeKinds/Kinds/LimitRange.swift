@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 /// What containers, pods and claims of a namespace may ask for. Source: Kubernetes, "Limit Ranges".
 struct LimitRangeStrategy: ResourceStrategy {

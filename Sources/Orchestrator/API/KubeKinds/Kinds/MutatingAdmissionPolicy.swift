@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 extension ResourceDefinition {
   static let mutatingPolicies: [ResourceDefinition] = [

@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 import Primitives
 
 /// Who may speak with a namespace's pods. Source: Kubernetes, "Network Policies".

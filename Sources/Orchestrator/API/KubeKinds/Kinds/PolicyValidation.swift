@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// What validating and mutating admission policies have in common, and their bindings.
 enum PolicyValidation {

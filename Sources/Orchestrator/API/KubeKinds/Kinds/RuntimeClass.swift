@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 /// A way of running containers, and what it means for pods. Source: Kubernetes, "Runtime Class".
 struct RuntimeClassStrategy: ResourceStrategy {

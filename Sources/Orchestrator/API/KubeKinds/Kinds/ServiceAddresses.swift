@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 import Primitives
 
 // What addresses services get, and who has which. Source: Kubernetes, "Extend Service IP Ranges".

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Rules for requests of all kinds, written as expressions. Source: Kubernetes, "Validating Admission Policy".
 struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {

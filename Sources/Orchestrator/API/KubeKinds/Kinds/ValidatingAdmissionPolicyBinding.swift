@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Where a policy applies, by what it is configured there, and what becomes of requests that it denies. Source:
 /// Kubernetes, "Validating Admission Policy".

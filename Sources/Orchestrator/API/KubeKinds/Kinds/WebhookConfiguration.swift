@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// Who is asked before objects are written, and about which ones. Source: Kubernetes, "Dynamic Admission Control".
 struct WebhookConfigurationStrategy: ResourceStrategy {

@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   /// Of the `scale` subresource, whatever is scaled.

@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   // MARK: networking.k8s.io

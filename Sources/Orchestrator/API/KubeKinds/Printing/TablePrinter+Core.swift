@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   /// A built-in kind's table as a version of Kubernetes prints it.
@@ -166,14 +168,5 @@ extension TablePrinter {
       Cell.name(object), Cell.number(object["value"]), .bool(object["globalDefault"].bool ?? false),
       Cell.age(object, now), Cell.text(object["preemptionPolicy"]),
     ]
-  }
-}
-
-extension String {
-  var trimmedOfSpace: String {
-    let isSpace = { (c: Character) in c == " " || c == "\n" || c == "\t" || c == "\r" }
-    var rest = self[...].drop(while: isSpace)
-    while let last = rest.last, isSpace(last) { rest.removeLast() }
-    return String(rest)
   }
 }

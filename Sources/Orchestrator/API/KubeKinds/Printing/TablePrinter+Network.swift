@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   static let service = TablePrinter(columns: [

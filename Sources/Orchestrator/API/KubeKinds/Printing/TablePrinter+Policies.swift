@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   static let admissionPolicy = policy(counting: "Validations", "How many expressions must be true.")

@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   static let resourceQuota = TablePrinter(columns: [

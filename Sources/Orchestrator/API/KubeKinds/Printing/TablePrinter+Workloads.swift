@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 extension TablePrinter {
   private static let containers = Column(

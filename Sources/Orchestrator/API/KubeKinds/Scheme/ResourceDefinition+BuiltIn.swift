@@ -1,4 +1,6 @@
+import CommonKinds
 import KubeAPI
+import KubeSchema
 import Primitives
 
 extension ResourceDefinition {
@@ -49,16 +51,16 @@ extension ResourceDefinition {
       deprecation: "v1 ComponentStatus is deprecated in v1.19+"),
     ResourceDefinition(
       kind: kind("", "ConfigMap"), plural: "configmaps", shortNames: ["cm"], isNamespaced: true,
-      schema: schema("core.v1.ConfigMap"), printer: .configMap, strategy: ConfigMapStrategy()),
+      schema: schema("core.v1.ConfigMap"), printer: .configMap, strategy: CommonStrategy.configMap),
     ResourceDefinition(
       kind: kind("", "Endpoints"), plural: "endpoints", shortNames: ["ep"], isNamespaced: true,
       storagePrefix: "services/endpoints", schema: schema("core.v1.Endpoints"),
-      printer: .endpoints, strategy: EndpointsStrategy(),
+      printer: .endpoints, strategy: CommonStrategy.endpoints,
       deprecation: "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
     ResourceDefinition(
       kind: kind("", "Event"), plural: "events", shortNames: ["ev"], isNamespaced: true,
       schema: schema("core.v1.Event"), selectableFields: eventFields, printer: .event,
-      strategy: EventStrategy()),
+      strategy: CommonStrategy.event),
     ResourceDefinition(
       kind: kind("", "LimitRange"), plural: "limitranges", shortNames: ["limits"], isNamespaced: true,
       schema: schema("core.v1.LimitRange"), strategy: LimitRangeStrategy()),
@@ -73,7 +75,7 @@ extension ResourceDefinition {
       selectableFields: [
         SelectableField("status.phase"),
         SelectableField("name") { $0["metadata"]["name"].string ?? "" },
-      ], printer: .namespace, strategy: NamespaceStrategy()),
+      ], printer: .namespace, strategy: CommonStrategy.namespace),
     ResourceDefinition(
       kind: kind("", "Node"), plural: "nodes", shortNames: ["no"], isNamespaced: false,
       storagePrefix: "minions",
@@ -83,18 +85,18 @@ extension ResourceDefinition {
       ],
       schema: schema("core.v1.Node"),
       selectableFields: [SelectableField("spec.unschedulable", default: "false")],
-      printer: .node, strategy: NodeStrategy()),
+      printer: .node, strategy: CommonStrategy.node),
     ResourceDefinition(
       kind: kind("", "PersistentVolumeClaim"), plural: "persistentvolumeclaims",
       shortNames: ["pvc"], isNamespaced: true,
       subresources: [status(kind("", "PersistentVolumeClaim"))],
       schema: schema("core.v1.PersistentVolumeClaim"), printer: .persistentVolumeClaim,
-      strategy: PersistentVolumeClaimStrategy()),
+      strategy: CommonStrategy.persistentVolumeClaim),
     ResourceDefinition(
       kind: kind("", "PersistentVolume"), plural: "persistentvolumes", shortNames: ["pv"],
       isNamespaced: false, subresources: [status(kind("", "PersistentVolume"))],
       schema: schema("core.v1.PersistentVolume"), printer: .persistentVolume,
-      strategy: PersistentVolumeStrategy()),
+      strategy: CommonStrategy.persistentVolume),
     ResourceDefinition(
       kind: kind("", "Pod"), plural: "pods", shortNames: ["po"], categories: ["all"],
       isNamespaced: true,
@@ -114,26 +116,26 @@ extension ResourceDefinition {
         status(kind("", "Pod")),
       ],
       schema: schema("core.v1.Pod"), selectableFields: podFields, printer: .pod,
-      strategy: PodStrategy()),
+      strategy: CommonStrategy.pod),
     ResourceDefinition(
       kind: kind("", "PodTemplate"), plural: "podtemplates", isNamespaced: true,
       schema: schema("core.v1.PodTemplate"), printer: .podTemplate,
-      strategy: PodTemplateStrategy()),
+      strategy: CommonStrategy.podTemplate),
     ResourceDefinition(
       kind: kind("", "ReplicationController"), plural: "replicationcontrollers",
       shortNames: ["rc"], categories: ["all"], isNamespaced: true,
       storagePrefix: "controllers", subresources: [scale, status(kind("", "ReplicationController"))],
       schema: schema("core.v1.ReplicationController"),
       selectableFields: [SelectableField("status.replicas", default: "0")], printer: .replicaSet,
-      strategy: ReplicationControllerStrategy()),
+      strategy: CommonStrategy.replicationController),
     ResourceDefinition(
       kind: kind("", "ResourceQuota"), plural: "resourcequotas", shortNames: ["quota"], isNamespaced: true,
       subresources: [status(kind("", "ResourceQuota"))], schema: schema("core.v1.ResourceQuota"),
-      printer: .resourceQuota, strategy: ResourceQuotaStrategy()),
+      printer: .resourceQuota, strategy: CommonStrategy.resourceQuota),
     ResourceDefinition(
       kind: kind("", "Secret"), plural: "secrets", isNamespaced: true,
       schema: schema("core.v1.Secret"), selectableFields: [SelectableField("type")],
-      printer: .secret, strategy: SecretStrategy()),
+      printer: .secret, strategy: CommonStrategy.secret),
     ResourceDefinition(
       kind: kind("", "ServiceAccount"), plural: "serviceaccounts", shortNames: ["sa"],
       isNamespaced: true,
@@ -142,14 +144,14 @@ extension ResourceDefinition {
           name: "token", kind: kind("authentication.k8s.io", "TokenRequest"), verbs: ["create"])
       ],
       schema: schema("core.v1.ServiceAccount"), printer: .serviceAccount,
-      strategy: ServiceAccountStrategy()),
+      strategy: CommonStrategy.serviceAccount),
     ResourceDefinition(
       kind: kind("", "Service"), plural: "services", shortNames: ["svc"], categories: ["all"],
       isNamespaced: true, storagePrefix: "services/specs",
       subresources: [proxy("ServiceProxyOptions"), status(kind("", "Service"))],
       schema: schema("core.v1.Service"),
       selectableFields: [SelectableField("spec.clusterIP"), SelectableField("spec.type")],
-      printer: .service, strategy: ServiceStrategy()),
+      printer: .service, strategy: CommonStrategy.service),
   ]
 
   private static let podFields: [SelectableField] = [
@@ -183,29 +185,29 @@ extension ResourceDefinition {
     ResourceDefinition(
       kind: kind("apps", "ControllerRevision"), plural: "controllerrevisions", isNamespaced: true,
       schema: schema("apps.v1.ControllerRevision"), printer: .controllerRevision,
-      strategy: ControllerRevisionStrategy()),
+      strategy: CommonStrategy.controllerRevision),
     ResourceDefinition(
       kind: kind("apps", "DaemonSet"), plural: "daemonsets", shortNames: ["ds"],
       categories: ["all"], isNamespaced: true, subresources: [status(kind("apps", "DaemonSet"))],
-      schema: schema("apps.v1.DaemonSet"), printer: .daemonSet, strategy: DaemonSetStrategy()),
+      schema: schema("apps.v1.DaemonSet"), printer: .daemonSet, strategy: CommonStrategy.daemonSet),
     ResourceDefinition(
       kind: kind("apps", "Deployment"), plural: "deployments", shortNames: ["deploy"],
       categories: ["all"], isNamespaced: true,
       subresources: [scale, status(kind("apps", "Deployment"))],
-      schema: schema("apps.v1.Deployment"), printer: .deployment, strategy: DeploymentStrategy()),
+      schema: schema("apps.v1.Deployment"), printer: .deployment, strategy: CommonStrategy.deployment),
     ResourceDefinition(
       kind: kind("apps", "ReplicaSet"), plural: "replicasets", shortNames: ["rs"],
       categories: ["all"], isNamespaced: true,
       subresources: [scale, status(kind("apps", "ReplicaSet"))],
       schema: schema("apps.v1.ReplicaSet"),
       selectableFields: [SelectableField("status.replicas", default: "0")], printer: .replicaSet,
-      strategy: ReplicaSetStrategy()),
+      strategy: CommonStrategy.replicaSet),
     ResourceDefinition(
       kind: kind("apps", "StatefulSet"), plural: "statefulsets", shortNames: ["sts"],
       categories: ["all"], isNamespaced: true,
       subresources: [scale, status(kind("apps", "StatefulSet"))],
       schema: schema("apps.v1.StatefulSet"), printer: .statefulSet,
-      strategy: StatefulSetStrategy()),
+      strategy: CommonStrategy.statefulSet),
   ]
 
   // MARK: autoscaling/v2 and v1
@@ -221,11 +223,11 @@ extension ResourceDefinition {
         schema: schema("autoscaling.\(kind.version).HorizontalPodAutoscaler"), printer: printer, strategy: strategy)
     }
     return [
-      autoscaler(newest, StorageForm(kind: newest), .horizontalPodAutoscaler, HorizontalPodAutoscalerStrategy()),
+      autoscaler(newest, StorageForm(kind: newest), .horizontalPodAutoscaler, CommonStrategy.horizontalPodAutoscaler),
       autoscaler(
         kind("autoscaling", "HorizontalPodAutoscaler"),
         StorageForm(kind: newest, encode: AutoscalerConversion.toSecond, decode: AutoscalerConversion.toFirst),
-        .horizontalPodAutoscalerVersion1, HorizontalPodAutoscalerVersion1Strategy()),
+        .horizontalPodAutoscalerVersion1, CommonStrategy.horizontalPodAutoscalerVersion1),
     ]
   }()
 
@@ -235,7 +237,7 @@ extension ResourceDefinition {
     ResourceDefinition(
       kind: kind("batch", "CronJob"), plural: "cronjobs", shortNames: ["cj"], categories: ["all"],
       isNamespaced: true, subresources: [status(kind("batch", "CronJob"))],
-      schema: schema("batch.v1.CronJob"), printer: .cronJob, strategy: CronJobStrategy()),
+      schema: schema("batch.v1.CronJob"), printer: .cronJob, strategy: CommonStrategy.cronJob),
     ResourceDefinition(
       kind: kind("batch", "Job"), plural: "jobs", categories: ["all"], isNamespaced: true,
       subresources: [status(kind("batch", "Job"))], schema: schema("batch.v1.Job"),
@@ -243,7 +245,7 @@ extension ResourceDefinition {
         SelectableField("status.successful") {
           String($0["status"]["succeeded"].integer ?? 0)
         }
-      ], printer: .job, strategy: JobStrategy()),
+      ], printer: .job, strategy: CommonStrategy.job),
   ]
 
   // MARK: The other groups
@@ -301,18 +303,18 @@ extension ResourceDefinition {
       strategy: CertificateSigningRequestStrategy()),
     ResourceDefinition(
       kind: kind("coordination.k8s.io", "Lease"), plural: "leases", isNamespaced: true,
-      schema: schema("coordination.v1.Lease"), printer: .lease, strategy: LeaseStrategy()),
+      schema: schema("coordination.v1.Lease"), printer: .lease, strategy: CommonStrategy.lease),
     ResourceDefinition(
       kind: kind("discovery.k8s.io", "EndpointSlice"), plural: "endpointslices",
       isNamespaced: true, schema: schema("discovery.v1.EndpointSlice"), printer: .endpointSlice,
-      strategy: EndpointSliceStrategy()),
+      strategy: CommonStrategy.endpointSlice),
     ResourceDefinition(
       kind: kind("events.k8s.io", "Event"), plural: "events", shortNames: ["ev"],
       isNamespaced: true,
       storage: StorageForm(
         kind: kind("", "Event"), encode: EventConversion.toCore, decode: EventConversion.fromCore),
       schema: schema("events.v1.Event"), selectableFields: regardingFields,
-      printer: .regardingEvent, strategy: RegardingEventStrategy()),
+      printer: .regardingEvent, strategy: CommonStrategy.regardingEvent),
     metrics("NodeMetrics", "nodes", isNamespaced: false),
     metrics("PodMetrics", "pods", isNamespaced: true),
     ResourceDefinition(
@@ -320,11 +322,11 @@ extension ResourceDefinition {
       shortNames: ["pdb"], isNamespaced: true,
       subresources: [status(kind("policy", "PodDisruptionBudget"))],
       schema: schema("policy.v1.PodDisruptionBudget"), printer: .podDisruptionBudget,
-      strategy: PodDisruptionBudgetStrategy()),
+      strategy: CommonStrategy.podDisruptionBudget),
     ResourceDefinition(
       kind: kind("scheduling.k8s.io", "PriorityClass"), plural: "priorityclasses",
       shortNames: ["pc"], isNamespaced: false, schema: schema("scheduling.v1.PriorityClass"),
-      printer: .priorityClass, strategy: PriorityClassStrategy()),
+      printer: .priorityClass, strategy: CommonStrategy.priorityClass),
   ]
 
   private static let regardingFields: [SelectableField] =

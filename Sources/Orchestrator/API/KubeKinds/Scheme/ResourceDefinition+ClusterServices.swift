@@ -1,3 +1,6 @@
+import CommonKinds
+import KubeSchema
+
 extension ResourceDefinition {
   // MARK: networking.k8s.io/v1
 
@@ -52,7 +55,7 @@ extension ResourceDefinition {
     ResourceDefinition(
       kind: kind("storage.k8s.io", "StorageClass"), plural: "storageclasses", shortNames: ["sc"],
       isNamespaced: false, schema: schema("storage.v1.StorageClass"), printer: .storageClass,
-      strategy: StorageClassStrategy())
+      strategy: CommonStrategy.storageClass)
   ]
   // MARK: admissionregistration.k8s.io/v1
 

@@ -1,3 +1,6 @@
+import CommonKinds
+import KubeSchema
+
 // What the cluster itself is told: how volumes get to nodes, how nodes run containers, which requests go first.
 
 extension ResourceDefinition {
@@ -9,26 +12,26 @@ extension ResourceDefinition {
   static let storageDrivers: [ResourceDefinition] = [
     ResourceDefinition(
       kind: kind(storageGroup, "CSIDriver"), plural: "csidrivers", isNamespaced: false,
-      schema: schema("storage.v1.CSIDriver"), printer: .storageDriver, strategy: CSIDriverStrategy()
+      schema: schema("storage.v1.CSIDriver"), printer: .storageDriver, strategy: CommonStrategy.csiDriver
     ),
     ResourceDefinition(
       kind: kind(storageGroup, "CSINode"), plural: "csinodes", isNamespaced: false,
-      schema: schema("storage.v1.CSINode"), printer: .storageNode, strategy: CSINodeStrategy()),
+      schema: schema("storage.v1.CSINode"), printer: .storageNode, strategy: CommonStrategy.csiNode),
     ResourceDefinition(
       kind: kind(storageGroup, "CSIStorageCapacity"), plural: "csistoragecapacities",
       isNamespaced: true,
       schema: schema("storage.v1.CSIStorageCapacity"), printer: .storageCapacity,
-      strategy: CSIStorageCapacityStrategy()),
+      strategy: CommonStrategy.csiStorageCapacity),
     ResourceDefinition(
       kind: kind(storageGroup, "VolumeAttachment"), plural: "volumeattachments",
       isNamespaced: false,
       subresources: [status(kind(storageGroup, "VolumeAttachment"))],
       schema: schema("storage.v1.VolumeAttachment"),
-      printer: .volumeAttachment, strategy: VolumeAttachmentStrategy()),
+      printer: .volumeAttachment, strategy: CommonStrategy.volumeAttachment),
     ResourceDefinition(
       kind: kind(storageGroup, "VolumeAttributesClass"), plural: "volumeattributesclasses", shortNames: ["vac"],
       isNamespaced: false, schema: schema("storage.v1.VolumeAttributesClass"), printer: .volumeAttributesClass,
-      strategy: VolumeAttributesClassStrategy()),
+      strategy: CommonStrategy.volumeAttributesClass),
   ]
 
   // MARK: resource.k8s.io/v1
@@ -39,20 +42,20 @@ extension ResourceDefinition {
   static let devices: [ResourceDefinition] = [
     ResourceDefinition(
       kind: kind(deviceGroup, "DeviceClass"), plural: "deviceclasses", isNamespaced: false,
-      schema: schema("resource.v1.DeviceClass"), printer: .nameAndAge, strategy: DeviceClassStrategy()),
+      schema: schema("resource.v1.DeviceClass"), printer: .nameAndAge, strategy: CommonStrategy.deviceClass),
     ResourceDefinition(
       kind: kind(deviceGroup, "ResourceClaim"), plural: "resourceclaims", isNamespaced: true,
       subresources: [status(kind(deviceGroup, "ResourceClaim"))], schema: schema("resource.v1.ResourceClaim"),
-      printer: .resourceClaim, strategy: ResourceClaimStrategy()),
+      printer: .resourceClaim, strategy: CommonStrategy.resourceClaim),
     ResourceDefinition(
       kind: kind(deviceGroup, "ResourceClaimTemplate"), plural: "resourceclaimtemplates", isNamespaced: true,
       schema: schema("resource.v1.ResourceClaimTemplate"), printer: .nameAndAge,
-      strategy: ResourceClaimTemplateStrategy()),
+      strategy: CommonStrategy.resourceClaimTemplate),
     ResourceDefinition(
       kind: kind(deviceGroup, "ResourceSlice"), plural: "resourceslices", isNamespaced: false,
       schema: schema("resource.v1.ResourceSlice"),
       selectableFields: [SelectableField("spec.nodeName"), SelectableField("spec.driver")], printer: .resourceSlice,
-      strategy: ResourceSliceStrategy()),
+      strategy: CommonStrategy.resourceSlice),
   ]
 
   // MARK: node.k8s.io/v1

@@ -1,8 +1,10 @@
 import HTTPServer
 import KubeAPI
 import KubeClient
-import KubeKinds
+import KubeDiscovery
+import KubeSchema
 import Linux
+import RequestHandlers
 import Synchronization
 
 /// What the server tells about itself: version, discovery, OpenAPI.

@@ -1,14 +1,16 @@
+import CommonKinds
 import EtcdTransport
 import EventLoops
 import Foundation
 import HTTPServer
 import HostEnvironment
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Logging
 import NIOPosix
 import Primitives
 import Prometheus
+import RequestHandlers
 import Synchronization
 
 /// The Kubernetes-style API server: everything that kubectl, the scheduler, the controllers and the nodes
@@ -235,26 +237,21 @@ public final class KubeAPIServer: Sendable {
     let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
     flows = FlowController(inFlight)
     let survey: StoreSurvey = StoreSurvey(configuration, group: group)
+    let endpoints: ServerEndpoints = ServerEndpoints(
+      documents: APIDocuments(
+        scheme: scheme, serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
+        others: { [aggregation] in aggregation.extensions.keys.sorted { $0.apiVersion < $1.apiVersion } }),
+      aggregation: aggregation,
+      pages: PageEndpoints(sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes),
+      clusterVersion: VersionEndpoint(
+        keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
+        own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]))
     let router = RequestRouter(
       authenticator: authenticator, authorizer: roles, nodeAuthorizer: nodeAuthorizer,
       resources: ResourceRouter(
         registry: registry, authorizer: nodeAuthorizer, tokens: accountTokens, reviews: reviews, nodes: nodes,
         environment: environment),
-      documents: APIDocuments(
-        scheme: scheme,
-        serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
-        others: { [aggregation] in
-          aggregation.extensions.keys.sorted { $0.apiVersion < $1.apiVersion }
-        }),
-      aggregation: aggregation,
-      health: health,
-      page: PageEndpoints(
-        sessions: sessions, reader: registry.reader, authorizer: roles,
-        store: survey, nodes: nodes),
-      version: VersionEndpoint(
-        keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
-        own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]),
-      cache: cache,
+      endpoints: endpoints, aggregation: aggregation, health: health, version: version, cache: cache,
       requestTimeout: configuration.requestTimeout,
       flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),
       heartbeats: HeartbeatBatcher(storeLoop: storeLoop), auditLog: auditLog,

@@ -4,6 +4,7 @@ import Foundation
 import HostEnvironment
 import Logging
 import Primitives
+import RequestHandlers
 import Synchronization
 import TextFiles
 

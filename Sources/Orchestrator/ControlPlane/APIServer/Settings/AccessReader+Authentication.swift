@@ -1,4 +1,5 @@
 import KubeAPI
+import RequestHandlers
 
 /// `--authentication-config`, the `--oidc-…` and `--ui-oidc-…` flags, and the token webhook.
 extension AccessReader {

@@ -2,6 +2,7 @@ import HTTP1Client
 import KubeAPI
 import Logging
 import Primitives
+import RequestHandlers
 import TextFiles
 
 /// Builds ``AccessSettings`` from flags. It reads each file that a flag has no copy of yet, and keeps the copy.
@@ -200,39 +201,5 @@ final class AccessReader {
       batchEvents: try count("batch-max-size", or: 400),
       batchWait: try self[prefix + "batch-max-wait"].duration(or: .seconds(30)),
       initialBackoff: try self[prefix + "initial-backoff"].duration(or: .seconds(10)))
-  }
-}
-
-extension ConfigurationField {
-  func requiredText() throws -> String {
-    if try text().isEmpty { throw error("is required") }
-    return try text()
-  }
-
-  /// - Parameter usual: nil where the field is required.
-  func choice(_ choices: [String], or usual: String? = nil) throws -> String {
-    guard let chosen = try text().isEmpty ? usual : text(), choices.contains(chosen) else {
-      throw error("must be " + choices.joined(separator: " or "))
-    }
-    return chosen
-  }
-
-  func duration(or usual: Duration) throws -> Duration {
-    guard let duration = value.isNull ? usual : GoDuration.parse(try text()) else {
-      throw error("must be a duration such as 30s")
-    }
-    return duration
-  }
-
-  func httpsURL() throws -> HTTPTarget {
-    guard let url = HTTPTarget(try text()), url.isSecure, try !text().contains(where: { "?#".contains($0) }) else {
-      throw error("must be an https URL without a user, a query or a fragment")
-    }
-    return url
-  }
-
-  func items(atMost limit: Int) throws -> [ConfigurationField] {
-    guard value.elements.count <= limit else { throw error("may have at most \(limit) entries") }
-    return try items()
   }
 }

@@ -1,6 +1,7 @@
 import ClusterSettings
 import Foundation
 import Primitives
+import RequestHandlers
 import SwiftASN1
 import _CryptoExtras
 

@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import RequestHandlers
 
 /// What a browser's request says of its session and of where it comes from. Pure.
 struct BrowserRequest: Sendable {

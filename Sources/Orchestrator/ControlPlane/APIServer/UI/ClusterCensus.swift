@@ -1,6 +1,8 @@
 import HostEnvironment
 import KubeAPI
 import KubeKinds
+import KubeSchema
+import RequestHandlers
 
 /// Counts pods and nodes for the page, so that no browser has to fetch 50,000 objects to show ten numbers.
 ///

@@ -3,10 +3,11 @@ import HTTP1Client
 import HTTPServer
 import HostEnvironment
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import KubeYAML
 import Primitives
 import Reachability
+import RequestHandlers
 import SwiftASN1
 import X509
 
@@ -113,7 +114,7 @@ struct PageEndpoints: Sendable {
   /// A link is tied to the credential that created it. So a session can't extend itself with a link, and an
   /// impersonated request can't create one.
   private func link(_ request: HTTPRequest, _ user: UserInfo) async throws(StatusError) -> Value {
-    guard WebUI.sender == nil, !request.fields.contains("Impersonate-User") else {
+    guard WebSender.current == nil, !request.fields.contains("Impersonate-User") else {
       throw StatusError(
         code: 403, reason: .forbidden, message: "creating a sign-in link requires the user's own certificate or token")
     }

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import RequestHandlers
 import Scheduler
 import Synchronization
 

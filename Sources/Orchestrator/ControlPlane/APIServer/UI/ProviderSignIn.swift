@@ -4,6 +4,7 @@ import HTTP1Client
 import KubeAPI
 import PKI
 import Primitives
+import RequestHandlers
 
 /// Signs a browser in at an OpenID provider: the authorization code flow with PKCE.
 ///

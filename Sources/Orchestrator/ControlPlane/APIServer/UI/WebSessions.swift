@@ -5,6 +5,7 @@ import HostEnvironment
 import KubeAPI
 import PKI
 import Primitives
+import RequestHandlers
 
 /// One-time links and sessions. They are records of the store, so all API servers know the same ones.
 ///

@@ -1,6 +1,7 @@
 import HTTPServer
 import HostEnvironment
 import KubeAPI
+import RequestHandlers
 
 /// The entry point for browsers: everything below `/ui/`. It runs before the router, and resolves a session to a user.
 ///
@@ -28,14 +29,6 @@ struct WebUI: Sendable {
     /// Maximum size of a sign-in request, which anybody may send. Its token is written to the store.
     static let signInBytes = 16 << 10
   }
-
-  /// The sender of a request that came through the web UI; `user` is nil if the sender was not authenticated.
-  struct Sender: Sendable {
-    let user: UserInfo?
-  }
-
-  /// For the authenticator. Nil in all other requests.
-  @TaskLocal static var sender: Sender?
 
   let sessions: WebSessions
   let router: @Sendable (HTTPRequest) async -> HTTPResponse
@@ -122,7 +115,7 @@ struct WebUI: Sendable {
   }
 
   private func route(_ request: HTTPRequest, as user: UserInfo?) async -> HTTPResponse {
-    await Self.$sender.withValue(Sender(user: user)) { await router(request) }
+    await WebSender.$current.withValue(WebSender(user: user)) { await router(request) }
   }
 
   // MARK: Streams

@@ -1,6 +1,7 @@
 import EtcdTransport
 import KubeAPI
 import Primitives
+import RequestHandlers
 
 /// Decides whether all of a cluster's machines can serve a version. A machine that has not reported support is assumed
 /// to lack it.

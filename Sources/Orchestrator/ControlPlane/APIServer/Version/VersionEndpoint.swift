@@ -2,6 +2,7 @@ import EtcdTransport
 import HTTPServer
 import KubeAPI
 import Primitives
+import RequestHandlers
 
 /// Serves `martlet version`. GET lists the obstacles to the newest version, and POST `?to=1.36` raises the cluster's
 /// version.

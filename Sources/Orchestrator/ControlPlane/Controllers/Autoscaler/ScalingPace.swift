@@ -1,5 +1,5 @@
+import CommonKinds
 import KubeAPI
-import KubeKinds
 
 /// How readily and how fast the number of pods follows what the metrics recommend.
 ///

@@ -1,5 +1,5 @@
 import KubeAPI
-import KubeKinds
+import KubeSchema
 import Primitives
 
 /// What a Deployment's controller does next: one step of a rollout, and the status to show.

@@ -1,5 +1,5 @@
 import KubeAPI
-import KubeKinds
+import KubeSchema
 
 /// A pod template as Kubernetes 1.34 writes it after reading it into its Go types, with sorted keys.
 ///

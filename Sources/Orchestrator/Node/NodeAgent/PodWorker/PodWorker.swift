@@ -1,4 +1,5 @@
 import ClusterDNS
+import CommonKinds
 import Containers
 import Devices
 import HTTP1Client
@@ -6,7 +7,6 @@ import HostEnvironment
 import Images
 import KubeAPI
 import KubeClient
-import KubeKinds
 import Linux
 import Logging
 import Primitives

@@ -2,6 +2,7 @@ import Crypto
 import KubeAPI
 import KubeClient
 import KubeKinds
+import KubeSchema
 import KubeYAML
 import Linux
 import Primitives

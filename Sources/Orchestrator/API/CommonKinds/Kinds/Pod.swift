@@ -1,0 +1,272 @@
+import KubeAPI
+import KubeSchema
+
+/// Pods: created by people or controllers, bound by the scheduler, run by a node.
+struct PodStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
+  let hasGeneration = true
+  let hasStatus = true
+  let answersDeletedObject = true
+  let metadataFixedInStatus = ["ownerReferences"]
+
+  func applyDefaults(_ pod: inout Value) {
+    pod["spec"].setDefault("enableServiceLinks", to: true)
+    // What is less than nothing is taken for the shortest time.
+    if let seconds = pod["spec"]["terminationGracePeriodSeconds"].integer, seconds < 0 {
+      pod["spec"]["terminationGracePeriodSeconds"] = 1
+    }
+    PodDefaults.requestsFromLimits(&pod["spec"])
+    if !pod["spec"]["resources"]["limits"].isEmpty { PodDefaults.podRequests(&pod) }
+    if pod["spec"]["hostNetwork"] == true { PodDefaults.hostPorts(&pod["spec"]) }
+  }
+
+  func prepareForCreate(_ pod: inout Value) throws(StatusError) {
+    try PodStrategy.resolveLabelKeys(&pod)
+    pod["metadata"]["generation"] = 1
+    pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qosClass.rawValue)]
+    let gates = pod["spec"]["schedulingGates"].elements
+    if !gates.isEmpty {
+      pod["status"]["conditions"] = [
+        [
+          "type": "PodScheduled", "status": "False", "reason": "SchedulingGated",
+          "message": "Scheduling is blocked due to non-empty scheduling gates",
+          "lastTransitionTime": pod["metadata"]["creationTimestamp"],
+        ]
+      ]
+    }
+  }
+
+  /// Adds the pod's own labels to the selectors of its affinity terms and spread constraints.
+  /// Source: Kubernetes, "Assigning Pods to Nodes", matchLabelKeys.
+  private static func resolveLabelKeys(_ pod: inout Value) throws(StatusError) {
+    let labels = pod["metadata"]["labels"]
+    // Bounds the work for a pod that will be refused anyway.
+    var budget = Value.Limits.requestBytes
+    func resolve(_ term: inout Value) {
+      guard !term["labelSelector"].isNull else { return }
+      for (field, relation) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
+        for key in term[field].strings where budget >= 0 {
+          guard let value = labels[key].string else { continue }
+          let expression: Value = ["key": Value(key), "operator": Value(relation), "values": [Value(value)]]
+          budget -= expression.jsonLength(upTo: budget)
+          term["labelSelector"]["matchExpressions"].append(expression)
+        }
+      }
+    }
+    for index in pod["spec"]["topologySpreadConstraints"].elements.indices {
+      resolve(&pod["spec"]["topologySpreadConstraints"][index])
+    }
+    for kind in ["podAffinity", "podAntiAffinity"] where !pod["spec"]["affinity"][kind].isNull {
+      let (required, preferred) = (
+        "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+      )
+      for index in pod["spec"]["affinity"][kind][required].elements.indices {
+        resolve(&pod["spec"]["affinity"][kind][required][index])
+      }
+      for index in pod["spec"]["affinity"][kind][preferred].elements.indices {
+        resolve(&pod["spec"]["affinity"][kind][preferred][index]["podAffinityTerm"])
+      }
+    }
+    if budget < Value.Limits.requestBytes { try pod.checkGrowth("with the selectors of its matchLabelKeys") }
+  }
+
+  func prepareForStatusUpdate(_ pod: inout Value, from old: Value) {
+    standardPrepareForStatusUpdate(&pod, from: old)
+    // A writer that doesn't know the field must not reset it.
+    if pod["status"]["observedGeneration"].integer ?? 0 == 0 {
+      pod["status"]["observedGeneration"] = old["status"]["observedGeneration"]
+    }
+    // `podIP` is the first of `podIPs`, and wins where they differ.
+    let address = pod["status"]["podIP"]
+    if address.isEmpty {
+      pod["status"]["podIP"] = pod["status"]["podIPs"][0]["ip"]
+    } else if pod["status"]["podIPs"][0]["ip"] != address {
+      pod["status"]["podIPs"] = [["ip": address]]
+    }
+    // Known from the specification, whatever the writer sends.
+    if pod["status"]["qosClass"].isEmpty {
+      pod["status"]["qosClass"] =
+        old["status"]["qosClass"].isEmpty
+        ? Value(PodView(old).qosClass.rawValue) : old["status"]["qosClass"]
+    }
+  }
+
+  /// `ephemeralcontainers`: who debugs adds containers, and changes nothing else. `resize`: nor does who resizes them.
+  func prepareForUpdate(_ pod: inout Value, from old: Value, subresource: String) {
+    let spec = pod["spec"]
+    pod = old
+    pod["metadata"]["resourceVersion"] = .null
+    if subresource == "resize" {
+      PodResize.apply(spec, to: &pod["spec"])
+      if version.has(.inPlacePodLevelResourcesVerticalScaling) { pod["spec"]["resources"] = spec["resources"] }
+    } else {
+      pod["spec"]["ephemeralContainers"] = spec["ephemeralContainers"]
+    }
+    countGeneration(&pod, from: old)
+  }
+
+  func validate(_ pod: Value) -> [FieldError] {
+    var validation = PodValidation(version: version)
+    if !pod["spec"]["ephemeralContainers"].isEmpty {
+      validation.errors.append(
+        .forbidden(FieldPath("spec").child("ephemeralContainers"), "cannot be set on create"))
+    }
+    validation.validate(spec: pod["spec"], FieldPath("spec"), isPod: true)
+    validation.validateSystemAnnotations(pod)
+    return validation.errors.all
+  }
+
+  func validateUpdate(_ pod: Value, from old: Value) -> [FieldError] {
+    let path = FieldPath("spec")
+    var errors = FieldErrors()
+    if pod["spec"]["containers"].elements.count != old["spec"]["containers"].elements.count {
+      return [
+        .forbidden(path.child("containers"), "pod updates may not add or remove containers")
+      ]
+    }
+    if pod["spec"]["initContainers"].elements.count
+      != old["spec"]["initContainers"].elements.count
+    {
+      return [
+        .forbidden(path.child("initContainers"), "pod updates may not add or remove containers")
+      ]
+    }
+    for list in ["containers", "initContainers"] {
+      for (index, container) in pod["spec"][list].elements.enumerated() {
+        var validation = PodValidation(isPod: true)
+        validation.validate(image: container["image"], path.child(list).index(index).child("image"))
+        errors += validation.errors.all
+      }
+    }
+    errors += deadlineProblems(pod, old, path.child("activeDeadlineSeconds"))
+    errors += tolerationProblems(pod, old, path.child("tolerations"))
+    // The rest must be as it was.
+    var comparable = pod["spec"]
+    let before = old["spec"]
+    for list in ["containers", "initContainers"] {
+      for index in comparable[list].elements.indices {
+        comparable[list][index]["image"] = before[list][index]["image"]
+      }
+    }
+    for key in ["activeDeadlineSeconds", "tolerations"] { comparable[key] = before[key] }
+    if comparable["terminationGracePeriodSeconds"] == 1,
+      before["terminationGracePeriodSeconds"].integer ?? 0 < 0
+    {
+      comparable["terminationGracePeriodSeconds"] = before["terminationGracePeriodSeconds"]
+    }
+    errors += SchedulingGates.check(&comparable, from: before, path)
+    if comparable != before {
+      errors.append(
+        .forbidden(
+          path,
+          "pod updates may not change fields other than `spec.containers[*].image`,"
+            + "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only "
+            + "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to "
+            + "be set to 1 if it was previously negative)"))
+    }
+    return errors.all
+  }
+
+  private func deadlineProblems(_ pod: Value, _ old: Value, _ path: FieldPath) -> [FieldError] {
+    let new = pod["spec"]["activeDeadlineSeconds"]
+    let before = old["spec"]["activeDeadlineSeconds"]
+    if new == before { return [] }
+    guard let seconds = new.integer else {
+      return [.invalid(path, new, "must not update from a positive integer to nil value")]
+    }
+    if seconds < 1 || seconds > Int64(Int32.max) {
+      return [.invalid(path, new, "must be between 1 and 2147483647, inclusive")]
+    }
+    if let before = before.integer, seconds > before {
+      return [.invalid(path, new, "must be less than or equal to previous value")]
+    }
+    return []
+  }
+
+  private func tolerationProblems(_ pod: Value, _ old: Value, _ path: FieldPath) -> [FieldError] {
+    let new = pod["spec"]["tolerations"].elements
+    for toleration in old["spec"]["tolerations"].elements
+    where !new.contains(where: {
+      var a = $0
+      var b = toleration
+      a.remove("tolerationSeconds")
+      b.remove("tolerationSeconds")
+      return a == b
+    }) {
+      return [
+        .forbidden(path, "existing toleration can not be modified except its tolerationSeconds")
+      ]
+    }
+    var validation = PodValidation()
+    validation.validate(tolerations: pod["spec"]["tolerations"], path)
+    return validation.errors.all
+  }
+
+  func validateStatusUpdate(_ pod: Value, from old: Value) -> [FieldError] {
+    // A write of the status can't change them.
+    if pod["spec"]["ephemeralContainers"] != old["spec"]["ephemeralContainers"] {
+      return EphemeralContainers.problems(pod["spec"], from: old["spec"])
+    }
+    if pod["spec"] != old["spec"] { return PodResize.problems(pod, from: old, at: version) }
+    if let observed = pod["status"]["observedGeneration"].integer, observed < 0 {
+      return [.invalid(FieldPath("status.observedGeneration"), .integer(observed), "must be a non-negative integer")]
+    }
+    var validation: PodValidation = PodValidation()
+    validation.validate(devicesOfPod: pod, FieldPath("status"))
+    if !validation.errors.isEmpty { return validation.errors.all }
+    let node = old["spec"]["nodeName"]
+    if !node.isEmpty, let nominated: Value = pod["status"].find("nominatedNodeName"), !nominated.isEmpty,
+      nominated != old["status"]["nominatedNodeName"], version.has(.clearingNominatedNodeNameAfterBinding)
+    {
+      return [
+        .forbidden(FieldPath("status.nominatedNodeName"), "may not be set on pods that are already bound to a node")
+      ]
+    }
+    if node.isEmpty, !pod["status"]["nominatedNodeName"].isEmpty {
+      let path = FieldPath("status").child("nominatedNodeName")
+      return Names.subdomainProblems(pod["status"]["nominatedNodeName"].string ?? "").map {
+        .invalid(path, pod["status"]["nominatedNodeName"], $0)
+      }
+    }
+    return []
+  }
+}
+
+/// Defaults of pods that depend on more than one field. Templates don't get them; their pods do.
+enum PodDefaults {
+  /// What isn't requested but limited is requested up to the limit.
+  static func requestsFromLimits(_ spec: inout Value) {
+    for list in ["containers", "initContainers"] {
+      for index in spec[list].elements.indices {
+        let limits = spec[list][index]["resources"]["limits"]
+        for limit in limits.members
+        where spec[list][index]["resources"]["requests"][limit.key].isNull {
+          spec[list][index]["resources"]["requests"][limit.key] = limit.value
+        }
+      }
+    }
+  }
+
+  /// A pod with limits of its own requests what its containers do, and else up to these limits.
+  static func podRequests(_ pod: inout Value) {
+    let limits = ResourceAmounts(pod["spec"]["resources"]["limits"])
+    for (name, amount) in PodView(pod).containerRequests.amounts.filter({ $0.name == "cpu" || $0.name == "memory" })
+      + limits.amounts where PodView.isPodLevel(name)
+    {
+      pod["spec"]["resources"]["requests"].setDefault(name, to: Value(amount))
+    }
+  }
+
+  /// On the host's network a container's port is the host's.
+  static func hostPorts(_ spec: inout Value) {
+    for list in ["containers", "initContainers"] {
+      for index in spec[list].elements.indices {
+        for port in spec[list][index]["ports"].elements.indices
+        where spec[list][index]["ports"][port]["hostPort"].integer ?? 0 == 0 {
+          let number = spec[list][index]["ports"][port]["containerPort"]
+          spec[list][index]["ports"][port]["hostPort"] = number
+        }
+      }
+    }
+  }
+}

@@ -1,0 +1,129 @@
+import EtcdTransport
+import HostEnvironment
+import KubeAPI
+import KubeKinds
+import KubeSchema
+import Logging
+import Primitives
+import RequestHandlers
+
+/// Finalizes CustomResourceDefinitions: deletes the custom resources of a definition that is being deleted, then
+/// removes its finalizer. A definition that was waiting for one of its names then gets that name.
+///
+/// Every API server runs a cleaner, so a deletion may be sent twice, which is harmless.
+struct CustomKindCleaner: Sendable {
+  enum Limits {
+    /// The least time between two attempts.
+    static let interval: Duration = .milliseconds(500)
+    /// The longest time between two attempts, while finalizers block the objects and nothing changes.
+    static let resync: Duration = .seconds(30)
+  }
+
+  let reader: ObjectReader
+  let pipeline: WritePipeline
+  let deleter: ObjectDeleter
+  let lister: ObjectLister
+  let naming: CustomResourceNaming
+  let logger: Logger
+
+  /// Runs until the task is cancelled.
+  func run() async {
+    // Each definition gets its own task, so that one with blocked objects doesn't delay the deletion of the others.
+    await withDiscardingTaskGroup { group in
+      while !Task.isCancelled {
+        let watcher = reader.cache.watch(
+          prefix: SchemeSource.definitions, bucket: .everything, from: .now, matches: { _ in true })
+        guard let watcher else { return }
+        defer { reader.cache.stop(watcher, prefix: SchemeSource.definitions) }
+        while let notices = await watcher.next() {
+          for case .object(let kind, let definition) in notices {
+            if kind != .added { await acceptNames(freedBy: definition) }
+            guard kind != .deleted, AnyObjectView(definition.value).isBeingDeleted else { continue }
+            group.addTask { await clean(definition) }
+          }
+        }
+        // The cache was refilled, or isn't ready yet.
+        try? await Task.pause(for: Limits.interval)
+      }
+    }
+  }
+
+  private func acceptNames(freedBy definition: StoredObject) async {
+    do throws(StatusError) { try await retryNames(freedBy: definition) } catch {
+      logger.warning(
+        "cannot recheck CRDs whose names conflicted with {definition}",
+        metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
+    }
+  }
+
+  /// Rewrites the definitions whose names were refused: the definition that had them is gone, or has other names now.
+  private func retryNames(freedBy definition: StoredObject) async throws(StatusError) {
+    for (object, value) in naming.definitions(besides: CustomResourceDefinitionView(definition.value))
+    where AnyObjectView(value).condition("NamesAccepted")?["status"] == "False" {
+      let kind = GroupVersion(group: "apiextensions.k8s.io", version: "v1")
+      guard let resource = reader.scheme().resource(kind, "customresourcedefinitions") else { return }
+      var known = object
+      // Retry here, since nothing else will: a concurrent write of any definition makes this update fail.
+      for _ in 0..<WritePipeline.Limits.attempts {
+        let written = try await pipeline.update(known, to: known.value, of: resource, subresource: "", WriteOptions())
+        if written != nil { break }
+        guard let newest = reader.cache.get(key: known.key, prefix: SchemeSource.definitions) else { break }
+        known = newest
+      }
+    }
+  }
+
+  private func clean(_ definition: StoredObject) async {
+    let prefixes = [SchemeSource.definitions, CustomResource.stored(by: definition.value)?.storageKeyPrefix()]
+    let changes = reader.cache.changes(
+      of: prefixes.compactMap { $0 }.map { ($0, .everything) }, andEvery: Limits.resync)
+    var wakeUps = changes.makeAsyncIterator()
+    while !Task.isCancelled {
+      do throws(StatusError) {
+        if try await cleanOnce(definition) { return }
+        await wakeUps.next()
+      } catch {
+        logger.warning(
+          "cannot finish deleting the CRD {definition} yet",
+          metadata: ["definition": "\(definition.name)", "error": "\(error.message)"])
+      }
+      try? await Task.pause(for: Limits.interval)
+    }
+  }
+
+  /// - Returns: whether the definition's finalizer has been removed, or the definition is gone.
+  private func cleanOnce(_ definition: StoredObject) async throws(StatusError) -> Bool {
+    guard
+      let definitions = reader.scheme().resource(
+        GroupVersion(group: "apiextensions.k8s.io", version: "v1"), "customresourcedefinitions")
+    else { return true }
+    /// The stored definition; nil if another server has finalized it, even if a new one of the same name exists.
+    func current() async throws(StatusError) -> StoredObject? {
+      let found = try await reader.stored(at: definition.key, of: definitions)
+      return found?.uid == definition.uid ? found : nil
+    }
+    if let resource = CustomResource.stored(by: definition.value),
+      Scheme.builtIn.resource(resource.groupResource) == nil
+    {
+      let left = try await lister.page(resource, namespace: "", ListOptions())
+      // If the definition still exists after the list, the listed objects belong to it and not to a successor.
+      guard try await current() != nil else { return true }
+      for object in left.objects {
+        var options = DeleteOptions()
+        options.uid = object.uid
+        _ = try await deleter.delete(
+          key: object.key, name: object.name, of: resource, options, WriteOptions())
+      }
+      let page = try await lister.page(resource, namespace: "", ListOptions())
+      if !page.objects.isEmpty { return false }
+    }
+    guard let old = try await current() else { return true }
+    var object = old.value
+    object["metadata"]["finalizers"] = Value(
+      object["metadata"]["finalizers"].strings.filter {
+        $0 != CustomResourceDefinitionStrategy.finalizer
+      })
+    return try await pipeline.update(
+      old, to: object, of: definitions, subresource: "", WriteOptions()) != nil
+  }
+}

@@ -1,0 +1,100 @@
+import KubeAPI
+
+/// Allows some verbs on some resources, or on some paths that are none; `*` is all of them.
+package struct AccessRule: Sendable, Equatable {
+  var verbs: Set<String>
+  var groups: Set<String> = ["*"]
+  /// `pods`, `pods/log`, `*/scale`.
+  var resources: Set<String> = []
+  /// Only objects of these names; empty for all.
+  var names: Set<String> = []
+  /// `/healthz`, `/logs/*`.
+  var paths: Set<String> = []
+
+  /// Reads a rule of a role.
+  package init(_ rule: Value) {
+    verbs = Set(rule["verbs"].strings)
+    groups = Set(rule["apiGroups"].strings)
+    resources = Set(rule["resources"].strings)
+    names = Set(rule["resourceNames"].strings)
+    paths = Set(rule["nonResourceURLs"].strings)
+  }
+
+  init(
+    verbs: Set<String>, resources: Set<String>, names: Set<String> = [], paths: Set<String> = []
+  ) {
+    self.verbs = verbs
+    self.resources = resources
+    self.names = names
+    self.paths = paths
+  }
+
+  /// What administrators of the cluster have.
+  static let everything = [
+    AccessRule(verbs: ["*"], resources: ["*"]), AccessRule(verbs: ["*"], resources: [], paths: ["*"]),
+  ]
+
+  func allows(_ info: RequestInfo) -> Bool {
+    info.isResource
+      ? allows(
+        info.verb, info.group, info.resourceText,
+        name: info.name.isEmpty ? info.selectedName : info.name)
+      : allows(info.verb, path: info.path)
+  }
+
+  /// - Parameter name: empty where the request names none, as a list does.
+  func allows(_ verb: String, _ group: String, _ resource: String, name: String) -> Bool {
+    guard has(verb), groups.contains("*") || groups.contains(group),
+      names.isEmpty || names.contains(name)
+    else { return false }
+    if resources.contains("*") || resources.contains(resource) { return true }
+    guard let slash = resource.firstIndex(of: "/") else { return false }
+    return resources.contains("*" + resource[slash...])
+  }
+
+  func allows(_ verb: String, path: String) -> Bool {
+    has(verb)
+      && paths.contains { $0 == path || $0.last == "*" && path.hasPrefix($0.dropLast()) }
+  }
+
+  private func has(_ verb: String) -> Bool { verbs.contains("*") || verbs.contains(verb) }
+
+  /// Whether others together allow whatever this one does.
+  package func isCovered(by others: [AccessRule]) -> Bool {
+    verbs.allSatisfy { verb in
+      paths.allSatisfy { path in others.contains { $0.allows(verb, path: path) } }
+        && groups.allSatisfy { group in
+          resources.allSatisfy { resource in
+            (names.isEmpty ? [""] : names).allSatisfy { name in
+              others.contains { $0.allows(verb, group, resource, name: name) }
+            }
+          }
+        }
+    }
+  }
+
+  /// As SelfSubjectRulesReview tells it.
+  var value: Value {
+    var value: Value = ["verbs": Value(verbs.sorted())]
+    if !paths.isEmpty {
+      value["nonResourceURLs"] = Value(paths.sorted())
+      return value
+    }
+    value["apiGroups"] = Value(groups.sorted())
+    value["resources"] = Value(resources.sorted())
+    if !names.isEmpty { value["resourceNames"] = Value(names.sorted()) }
+    return value
+  }
+
+  /// As Kubernetes shows it where it may not be given.
+  var description: String {
+    func list(_ name: String, _ items: Set<String>) -> String? {
+      items.isEmpty ? nil : "\(name):[\(items.sorted().map(quoted).joined(separator: " "))]"
+    }
+    let parts = [
+      list("APIGroups", groups), list("Resources", resources), list("ResourceNames", names),
+      list("NonResourceURLs", paths), list("Verbs", verbs),
+    ]
+    return "{\(parts.compactMap { $0 }.joined(separator: ", "))}"
+  }
+}

@@ -1,0 +1,298 @@
+import CommonKinds
+import KubeAPI
+import KubeKinds
+import KubeSchema
+import Primitives
+
+/// The built-in admission plugins that look at other objects. `WriteStep` has their order.
+///
+/// | step | what |
+/// |---|---|
+/// | admit | a new object's namespace exists and isn't on its way out; some namespaces stay |
+/// | mutate | a pod's service account, tolerations, priority, runtime class and amounts; a claim's and an ingress's class, and what keeps volumes in use; what keeps pods off new nodes |
+/// | mutateUpdate | a pod keeps its default tolerations and its priority |
+/// | admitAmounts | pods and claims ask for what the namespace's limit ranges allow |
+/// | admitPriorityClass | one priority class at most is the default |
+/// | admitSecurity | pods do no more than the namespace's labels allow, and these can be read |
+package struct Admission: Sendable {
+  /// Finds another object by resource, namespace and name, in its served form.
+  typealias Find =
+    @Sendable (_ group: String, _ plural: String, _ namespace: String, _ name: String)
+    async throws(StatusError) -> Value?
+
+  /// How long pods stay on a node that is in trouble, in seconds. Source: Kubernetes, "kube-apiserver".
+  package struct Tolerations: Sendable, Equatable {
+    /// Of nodes that say so themselves: `--default-not-ready-toleration-seconds`.
+    var notReadySeconds: Int64 = 300
+    /// Of nodes that don't answer: `--default-unreachable-toleration-seconds`.
+    var unreachableSeconds: Int64 = 300
+
+    package init(notReadySeconds: Int64 = 300, unreachableSeconds: Int64 = 300) {
+      self.notReadySeconds = notReadySeconds
+      self.unreachableSeconds = unreachableSeconds
+    }
+  }
+
+  enum Limits {
+    /// How many of a namespace's pods are judged anew when its labels ask for more. Source: Kubernetes.
+    static let judgedPods = 3_000
+  }
+
+  var tolerations = Tolerations()
+  /// Whether new pods get a service account.
+  var givesServiceAccounts = true
+  let find: Find
+  /// The storage classes that there are.
+  var storageClasses: @Sendable () -> [Value] = { [] }
+  /// The limit ranges of a namespace.
+  var limitRanges: @Sendable (_ namespace: String) -> [Value] = { _ in [] }
+  /// The first pods of a namespace, and how many it has.
+  var pods: @Sendable (_ namespace: String, _ limit: Int) -> (first: [Value], count: Int) = { _, _ in ([], 0) }
+  /// The ingress classes that there are.
+  var ingressClasses: @Sendable () -> [Value] = { [] }
+  /// The priority classes that there are.
+  var priorityClasses: @Sendable () -> [Value] = { [] }
+  /// The labels of a node; null where the cache has no such node.
+  var nodeLabels: @Sendable (_ name: String) -> Value = { _ in .null }
+
+  /// Namespaces that can't be deleted.
+  static let lastingNamespaces: Set<String> = ["default", "kube-public", "kube-system"]
+
+  // MARK: Mutation
+
+  /// - Parameter random: for the end of a volume's name; asked only where one is made.
+  func mutate(
+    _ object: inout Value, of resource: ResourceDefinition, namespace: String,
+    random: () -> RandomSource
+  ) async throws(StatusError) {
+    switch (resource.kind.group, resource.plural) {
+    case ("", "pods"): break
+    case ("", "nodes"): return Self.taint(&object)
+    case ("", "persistentvolumeclaims"): return mutateClaim(&object)
+    case ("networking.k8s.io", "ingresses"): return mutateIngress(&object)
+    case ("", "persistentvolumes"): return Self.add(VolumeView.protection, to: &object)
+    case ("storage.k8s.io", "volumeattributesclasses"): return Self.add("kubernetes.io/vac-protection", to: &object)
+    case ("resource.k8s.io", "resourceclaims"), ("resource.k8s.io", "resourceclaimtemplates"):
+      let spec: Value = resource.plural == "resourceclaims" ? object["spec"] : object["spec"]["spec"]
+      return try await admitAdminAccess(
+        object, spec["devices"]["requests"].elements.map { $0["exactly"] }, at: "spec.devices.requests", of: resource,
+        namespace: namespace)
+    default: return
+    }
+    if givesServiceAccounts {
+      var source = random()
+      try await ServiceAccountAdmission(find: find, pods: resource.groupResource)
+        .mutate(&object, namespace: namespace, random: &source)
+    }
+    addTolerations(&object)
+    addTopologyLabels(of: object["spec"]["nodeName"].string, to: &object, in: resource.version)
+    try await setPriority(&object, resource)
+    try await applyRuntimeClass(&object, resource)
+    LimitRanges(limitRanges(namespace)).complete(&object)
+    // Each container has got a mount and amounts.
+    try object.checkGrowth("after admission plugins ran")
+  }
+
+  /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.
+  func mutateUpdate(_ pod: inout Value, from old: Value, of resource: ResourceDefinition) {
+    guard resource.isPod else { return }
+    if pod["spec"]["tolerations"] != old["spec"]["tolerations"] { addTolerations(&pod) }
+    for key in ["priority", "preemptionPolicy"] { pod["spec"].setDefault(key, to: old["spec"][key]) }
+  }
+
+  /// Admin access reaches devices that others use: only namespaces with a label allow it. Source: Kubernetes, "Dynamic
+  /// Resource Allocation", admin access.
+  func admitAdminAccess(
+    _ object: Value, _ entries: [Value], at path: String, of resource: ResourceDefinition, namespace: String
+  ) async throws(StatusError) {
+    let label = "resource.kubernetes.io/admin-access"
+    guard let index = entries.firstIndex(where: { $0["adminAccess"] == true }),
+      try await find("", "namespaces", "", namespace)?["metadata"]["labels"][label].string != "true"
+    else { return }
+    let rule = "admin access to devices requires the `\(label): true` label on the containing namespace"
+    throw .invalid(
+      resource.kind, name: Self.nameForRefusals(of: object),
+      [.forbidden(FieldPath(path).index(index).child("adminAccess"), rule)])
+  }
+
+  /// A claim that names no class gets the default one: of several the newest. Source: Kubernetes, "Storage Classes".
+  private func mutateClaim(_ claim: inout Value) {
+    Self.add(VolumeClaimView.protection, to: &claim)
+    guard claim["spec"]["storageClassName"].isNull else { return }
+    let newest = Self.newest(storageClasses().map(StorageClassView.init).filter(\.isDefault))
+    if let newest { claim["spec"]["storageClassName"] = Value(newest.name) }
+  }
+
+  /// An ingress that names no class gets the default one, too. Source: Kubernetes, "Ingress", "Default IngressClass".
+  private func mutateIngress(_ ingress: inout Value) {
+    guard ingress["spec"]["ingressClassName"].isNull,
+      !ingress["metadata"]["annotations"].has("kubernetes.io/ingress.class")
+    else { return }
+    let defaults = ingressClasses().map(AnyObjectView.init).filter {
+      $0.annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
+    }
+    if let newest = Self.newest(defaults) {
+      ingress["spec"]["ingressClassName"] = Value(newest.name)
+    }
+  }
+
+  /// No pod goes to a new node before the node controller has seen that it is ready. Source: Kubernetes,
+  /// `TaintNodesByCondition` in "Admission Control in Kubernetes".
+  private static func taint(_ node: inout Value) {
+    let (key, effect) = ("node.kubernetes.io/not-ready", "NoSchedule")
+    let isTainted = node["spec"]["taints"].elements.contains {
+      $0["key"].string == key && $0["effect"].string == effect
+    }
+    if !isTainted { node["spec"]["taints"].append(["key": Value(key), "effect": Value(effect)]) }
+  }
+
+  private static func newest<View: ObjectView>(_ objects: [View]) -> View? {
+    objects.max {
+      let unknown = Timestamp(secondsSinceEpoch: 0)
+      return ($0.creationTime ?? unknown, $1.name) < ($1.creationTime ?? unknown, $0.name)
+    }
+  }
+
+  private static func add(_ finalizer: String, to object: inout Value) {
+    let known = object["metadata"]["finalizers"].strings
+    if !known.contains(finalizer) { object["metadata"]["finalizers"] = Value(known + [finalizer]) }
+  }
+
+  /// What a refusal calls an object that may not have its name yet.
+  static func nameForRefusals(of object: Value) -> String {
+    let metadata = object["metadata"]
+    let name = metadata["name"].string ?? ""
+    return name.isEmpty ? metadata["generateName"].string ?? "" : name
+  }
+
+  /// A pod stays for a while on a node that doesn't answer. Source: Kubernetes documentation,
+  /// "Taints and Tolerations", taint based evictions.
+  private func addTolerations(_ pod: inout Value) {
+    for (key, seconds) in [
+      ("node.kubernetes.io/not-ready", tolerations.notReadySeconds),
+      ("node.kubernetes.io/unreachable", tolerations.unreachableSeconds),
+    ] {
+      let isTolerated = pod["spec"]["tolerations"].elements.contains { toleration in
+        let tolerated = toleration["key"].string ?? ""
+        let effect = toleration["effect"].string ?? ""
+        return (tolerated == key || tolerated.isEmpty)
+          && (effect == "NoExecute" || effect.isEmpty)
+      }
+      if isTolerated { continue }
+      pod["spec"]["tolerations"].append([
+        "key": Value(key), "operator": "Exists", "effect": "NoExecute",
+        "tolerationSeconds": Value(seconds),
+      ])
+    }
+  }
+
+  /// Gives a pod what its way of being run needs. Source: Kubernetes, "Runtime Class" and "Pod Overhead".
+  private func applyRuntimeClass(
+    _ pod: inout Value, _ resource: ResourceDefinition
+  ) async throws(StatusError) {
+    let name = pod["spec"]["runtimeClassName"].string ?? ""
+    let refusal: String?
+    if name.isEmpty {
+      refusal = RuntimeClassView.refusal(ofOverhead: pod["spec"]["overhead"])
+    } else if let found = try await find("node.k8s.io", "runtimeclasses", "", name) {
+      refusal = RuntimeClassView(found).complete(&pod)
+    } else {
+      refusal = "pod rejected: RuntimeClass \(quoted(name)) not found"
+    }
+    guard let refusal else { return }
+    throw .forbidden(resource.groupResource, name: Self.nameForRefusals(of: pod), why: refusal)
+  }
+
+  // MARK: Checks
+
+  /// NamespaceLifecycle, for a new object of a namespaced resource.
+  func admitCreate(
+    _ object: Value, of resource: ResourceDefinition, namespace: String
+  ) async throws(StatusError) {
+    let found: Value? = try await find("", "namespaces", "", namespace)
+    if let refusal = Self.refusal(toCreate: object, of: resource, in: found, named: namespace) { throw refusal }
+  }
+
+  static func refusal(
+    toCreate object: Value, of resource: ResourceDefinition, in found: Value?, named namespace: String
+  ) -> StatusError? {
+    guard let found else { return .notFound(GroupResource(group: "", resource: "namespaces"), name: namespace) }
+    let isEnding =
+      found["status"]["phase"].string == "Terminating"
+      || !found["metadata"]["deletionTimestamp"].isNull
+    guard isEnding else { return nil }
+    var error = StatusError.forbidden(
+      resource.groupResource, name: Self.nameForRefusals(of: object),
+      why: "unable to create new content in namespace \(namespace) because it is being terminated")
+    error.details?.causes = [
+      StatusError.Cause(
+        reason: "NamespaceTerminating", message: "namespace \(namespace) is being terminated",
+        field: "metadata.namespace")
+    ]
+    return error
+  }
+
+  /// Judges new pods, and claims whose size is new: what was there before a limit range goes on as it is.
+  func admitAmounts(
+    _ object: Value, from old: Value, of resource: ResourceDefinition, namespace: String
+  ) throws(StatusError) {
+    let refusal: String?
+    switch (resource.kind.group, resource.plural) {
+    case ("", "pods") where old.isNull || PodResize.isResize(object, from: old):
+      refusal = LimitRanges(limitRanges(namespace)).refusal(of: PodView(object))
+    case ("", "persistentvolumeclaims") where object["spec"]["resources"] != old["spec"]["resources"]:
+      refusal =
+        LimitRanges(limitRanges(namespace)).refusal(of: VolumeClaimView(object))
+        ?? growthRefusal(from: VolumeClaimView(old), to: VolumeClaimView(object))
+    default: return
+    }
+    guard let refusal else { return }
+    throw .forbidden(resource.groupResource, name: Self.nameForRefusals(of: object), why: refusal)
+  }
+
+  /// Volumes grow only where their class says that somebody sees to it. Source: Kubernetes, "Persistent Volumes",
+  /// "Expanding Persistent Volumes Claims".
+  private func growthRefusal(from old: VolumeClaimView, to claim: VolumeClaimView) -> String? {
+    guard !old.object.isNull, claim.size > old.size else { return nil }
+    let storageClass = storageClasses().first { StorageClassView($0).name == claim.className }
+    if let storageClass, storageClass["allowVolumeExpansion"] == true { return nil }
+    return
+      "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize"
+  }
+
+  /// - Parameter isAlone: whether the request names this object, rather than a selection.
+  func admitDelete(name: String, of resource: ResourceDefinition, isAlone: Bool) throws(StatusError) {
+    if isAlone, resource.groupResource == Self.priorityClassResource, Self.systemPriorities[name] != nil {
+      throw .forbidden(
+        resource.groupResource, name: name, why: "this is a system priority class and cannot be deleted")
+    }
+    guard resource.groupResource == GroupResource(group: "", resource: "namespaces"),
+      Self.lastingNamespaces.contains(name)
+    else { return }
+    throw .forbidden(resource.groupResource, name: name, why: "this namespace may not be deleted")
+  }
+}
+
+extension Admission {
+  /// Plugins that read the cluster's objects.
+  init(reader: ObjectReader, tolerations: Tolerations, givesServiceAccounts: Bool) {
+    let cache = reader.cache
+    self.init(tolerations: tolerations, givesServiceAccounts: givesServiceAccounts) {
+      (group, plural, namespace, name) async throws(StatusError) in
+      try await reader.find(group, plural, namespace, name)
+    } storageClasses: {
+      cache.values(prefix: "/registry/storageclasses/")
+    } limitRanges: { namespace in
+      cache.values(prefix: "/registry/limitranges/", namespace: namespace)
+    } pods: { namespace, limit in
+      let pods = cache.list(prefix: "/registry/pods/", namespace: namespace).objects
+      return (pods.prefix(limit).map(\.value), pods.count)
+    } ingressClasses: {
+      cache.values(prefix: "/registry/ingressclasses/")
+    } priorityClasses: {
+      cache.values(prefix: "/registry/priorityclasses/")
+    } nodeLabels: { name in
+      cache.get(key: ObjectReader.nodePrefix + name, prefix: ObjectReader.nodePrefix)?.labels ?? .null
+    }
+  }
+}

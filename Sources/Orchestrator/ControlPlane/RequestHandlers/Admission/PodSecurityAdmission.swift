@@ -1,0 +1,102 @@
+import CommonKinds
+import KubeAPI
+import KubeSchema
+
+/// Holds pods to the standards that the labels of their namespace name. Source: Kubernetes, "Pod Security Admission".
+///
+/// Only pods are refused. What makes pods of a template is taken, whatever is in it; its author is warned. Pods that
+/// are there when a namespace becomes stricter stay; who made it so is told of them.
+extension Admission {
+  /// - Parameters:
+  ///   - old: null for a new object.
+  ///   - warnings: takes what the author is told; nil where there is nobody to tell.
+  func admitSecurity(
+    _ object: Value, from old: Value, of resource: ResourceDefinition, subresource: String,
+    namespace: String, _ warnings: Warnings?
+  ) async throws(StatusError) {
+    switch (resource.kind.group, resource.plural) {
+    case ("", "namespaces"): try admitLabels(of: object, from: old, resource, warnings)
+    case ("", "pods"):
+      guard subresource.isEmpty || subresource == "ephemeralcontainers",
+        old.isNull || Self.rights(of: object) != Self.rights(of: old)
+      else { return }
+      let policy = try await securityPolicy(of: namespace, auditing: object, at: resource.version)
+      RequestAudit.current?.annotate("pod-security.kubernetes.io/enforce-policy", policy.enforced.description)
+      if let violations = policy.enforced.violations(by: object) {
+        throw .forbidden(
+          resource.groupResource, name: Self.nameForRefusals(of: object),
+          why: "violates PodSecurity \(quoted(policy.enforced.description)): \(violations)")
+      }
+      Self.warn(of: object, policy, warnings)
+    default:
+      guard warnings != nil, subresource.isEmpty, let template = Self.template(of: object, resource)
+      else { return }
+      Self.warn(
+        of: template, try await securityPolicy(of: namespace, auditing: template, at: resource.version), warnings)
+    }
+  }
+
+  /// - Parameter pod: where it violates the namespace's `audit` standard, the audit log is told.
+  private func securityPolicy(
+    of namespace: String, auditing pod: Value, at version: KubernetesVersion
+  ) async throws(StatusError) -> PodSecurityPolicy {
+    let labels = try await find("", "namespaces", "", namespace)?["metadata"]["labels"] ?? .null
+    if let audit = RequestAudit.current, audit.isRecorded {
+      // The labels of `audit` are read as those of `warn` are.
+      let audited = PodSecurityPolicy(
+        labels: [
+          "pod-security.kubernetes.io/warn": labels["pod-security.kubernetes.io/audit"],
+          "pod-security.kubernetes.io/warn-version": labels["pod-security.kubernetes.io/audit-version"],
+        ], version: version
+      ).warned
+      if let violations = audited.violations(by: pod) {
+        audit.annotate(
+          "pod-security.kubernetes.io/audit-violations",
+          "would violate PodSecurity \(quoted(audited.description)): \(violations)")
+      }
+    }
+    return PodSecurityPolicy(labels: labels, version: version)
+  }
+
+  private static func warn(of pod: Value, _ policy: PodSecurityPolicy, _ warnings: Warnings?) {
+    guard let warnings, let violations = policy.warned.violations(by: pod) else { return }
+    warnings.add(["would violate PodSecurity \(quoted(policy.warned.description)): \(violations)"])
+  }
+
+  /// Labels that can't be read are refused, unless they were there before.
+  private func admitLabels(
+    of namespace: Value, from old: Value, _ resource: ResourceDefinition, _ warnings: Warnings?
+  ) throws(StatusError) {
+    let name = namespace["metadata"]["name"].string ?? ""
+    let policy = PodSecurityPolicy(labels: namespace["metadata"]["labels"], version: resource.version)
+    let before = PodSecurityPolicy(labels: old["metadata"]["labels"])
+    if !policy.errors.isEmpty, policy.errors != before.errors {
+      throw .invalid(resource.kind, name: name, policy.errors)
+    }
+    // A new namespace has no pods.
+    guard let warnings, !old.isNull, policy.enforced.mayForbidMore(than: before.enforced) else { return }
+    let (pods, count) = pods(name, Limits.judgedPods)
+    warnings.add(policy.enforced.warnings(about: pods, of: count, in: name))
+  }
+
+  /// What of a pod that exists can change and matters here: other changes are taken, whatever the pod may do already.
+  private static func rights(of pod: Value) -> [Value] {
+    ["initContainers", "containers", "ephemeralContainers"].flatMap { list in
+      pod["spec"][list].elements.map { container in
+        ["name": container["name"], "image": container["image"], "context": container["securityContext"]]
+      }
+    }
+  }
+
+  /// The pods that an object makes; nil for an object that makes none.
+  static func template(of object: Value, _ resource: ResourceDefinition) -> Value? {
+    switch (resource.kind.group, resource.plural) {
+    case ("", "podtemplates"): object["template"]
+    case ("", "replicationcontrollers"), ("apps", "deployments"), ("apps", "replicasets"), ("apps", "statefulsets"),
+      ("apps", "daemonsets"), ("batch", "jobs"):
+      object["spec"]["template"]
+    case ("batch", "cronjobs"): object["spec"]["jobTemplate"]["spec"]["template"]
+    default: nil
+    }
+  }
+}

@@ -1,0 +1,85 @@
+import HTTPServer
+import KubeAPI
+import KubeSchema
+import Primitives
+
+/// The subresources `pods/exec`, `pods/attach` and `pods/portforward`.
+struct PodStreamHandler: Sendable {
+  let reader: ObjectReader
+  let authorizer: NodeAuthorizer
+  let dynamicAdmission: DynamicAdmission
+  let nodes: NodeConnector
+
+  /// Exec, attach and port-forward: the connection is passed through to the pod's node as it is.
+  ///
+  /// What flows on it (WebSocket or SPDY, and what they carry) is between the client and the node; here it
+  /// is decided who may, and where to. Only what a kubelet doesn't speak is translated (``StreamTranslation``).
+  func connect(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    // A WebSocket begins with GET, but whoever may only read must not run programs.
+    if call.info.verb != "create", call.resource.version.has(.authorizePodWebsocketUpgradeCreatePermission) {
+      var right: RequestInfo = call.info
+      right.verb = "create"
+      if let why: String = await authorizer.refusal(of: right, by: call.user) {
+        throw .forbidden(call.resource.groupResource, name: call.info.name, why: why)
+      }
+    }
+    guard let pod = try await reader.current(call) else { throw call.notFound }
+    try await dynamicAdmission.admitConnect(call)
+    let target = call.request.target
+    var uri: String
+    switch call.info.subresource {
+    case "portforward":
+      uri = "/portForward/\(pod.namespace)/\(pod.name)"
+      // Only the protocols of client libraries name the ports here; kubectl names them as it needs them.
+      let ports = target.values(of: "ports")
+      if !ports.isEmpty { uri += "?port=\(PercentEncoding.encode(ports.joined(separator: ",")))" }
+    default:
+      let container = try PodLocation.container(of: pod.value, target)
+      uri = "/\(call.info.subresource)/\(pod.namespace)/\(pod.name)/\(container)"
+      var items: [String] = []
+      for (option, name) in [
+        ("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"),
+      ] where target.isTrue(option) {
+        items.append("\(name)=1")
+      }
+      guard items.contains(where: { $0 != "tty=1" }) else {
+        throw .badRequest("you must specify at least 1 of stdin, stdout, stderr")
+      }
+      if call.info.subresource == "exec" {
+        let command = target.values(of: "command")
+        if command.isEmpty { throw .badRequest("you must specify at least 1 command") }
+        items += command.map { "command=\(PercentEncoding.encode($0))" }
+      }
+      uri += "?" + items.joined(separator: "&")
+    }
+    let phase = pod.value["status"]["phase"].string ?? ""
+    if phase == "Succeeded" || phase == "Failed" {
+      throw .badRequest(
+        "cannot \(call.info.subresource) a container in a completed pod; current phase is \(phase)")
+    }
+    let address = try PodLocation.nodeAddress(of: pod, reader, nodes)
+    guard let wanted = call.request.fields["Upgrade"], !wanted.isEmpty else {
+      throw .badRequest("Upgrade request required")
+    }
+    let needsSPDY: Bool =
+      address.isKubelet && !(address.hasWebSockets && call.resource.version.has(.extendWebSocketsToKubelet))
+    let translation = needsSPDY ? StreamTranslation(call.request, subresource: call.info.subresource) : nil
+    let answer: NodeUpgradeAnswer
+    do {
+      answer = try await nodes.upgrade(call.request, fields: translation?.fields, uri: uri, to: address)
+    } catch {
+      throw .internalError("error dialing backend: \(error)")
+    }
+    switch answer {
+    case .refused(let status, let text):
+      let message = text.split(separator: "\n").joined(separator: " ")
+      switch status {
+      case 400: throw .badRequest(message)
+      case 403: throw StatusError(code: 403, reason: .forbidden, message: message)
+      case 404: throw StatusError(code: 404, reason: .notFound, message: message)
+      default: throw .internalError(message)
+      }
+    case .upgraded(_, let node): return translation?.response(from: node) ?? answer.response
+    }
+  }
+}

@@ -1,0 +1,144 @@
+import KubeAPI
+import KubeKinds
+import KubeSchema
+import Logging
+
+/// Judges what clients want to write by the cluster's policies: expressions that this server evaluates itself.
+///
+/// # The problem
+///
+/// Whoever runs a cluster wants to forbid some things: images from anywhere, a thousand replicas, changes by the wrong
+/// people. A webhook for each of these is a program that must run, and that every write waits for.
+///
+/// # The design
+///
+/// A `ValidatingAdmissionPolicy` says what must be true, a `ValidatingAdmissionPolicyBinding` where, by which
+/// parameters, and what happens where it isn't. Both are read from the cache and compiled when one of them has changed;
+/// where there are no bindings, a write costs a look at an empty list.
+///
+/// ```
+/// request ─▶ policy's constraints ─▶ binding's resources ─▶ parameters ─▶ AdmissionPolicy.judge ─▶ actions
+///            in which version?       here, too?             one or many    conditions, expressions  Deny, Warn, Audit
+/// ```
+///
+/// Policies see what will be stored, after all webhooks that may change it and before those that may only refuse it. As
+/// with webhooks, nobody judges what the server does by itself, nor the policies, which could never be taken away.
+///
+/// # Worked example
+///
+/// The policy `few` has the expression `object.spec.replicas <= params.data.most`, a binding the action `Deny` and the
+/// parameter `limits`, a ConfigMap. `kubectl scale` asks for more: the answer is 422, and says which policy and which
+/// binding it was, with the expression or the policy's own message.
+///
+/// # What is left out
+///
+/// A policy's own `auditAnnotations`. What the action `Audit` tells goes to the server's log, and the first such failure
+/// of a request to the audit log. Source: Kubernetes, "Validating Admission Policy".
+final class AdmissionPolicies: Sendable {
+  private let bound: CacheReading<[BoundPolicy<AdmissionPolicy>]>
+  private let context: PolicyContext
+
+  init(_ context: PolicyContext) {
+    self.context = context
+    bound = CacheReading(
+      context.cache, "/registry/validatingadmissionpolicybindings/", "/registry/validatingadmissionpolicies/"
+    ) { BoundPolicy.all(bindings: $0[0], policies: $0[1], compile: AdmissionPolicy.init) }
+  }
+
+  /// Judges what is about to be written.
+  ///
+  /// - Parameter request: made only where there is a policy.
+  /// - Throws: the first denial in the order of the policies' names.
+  func validate(
+    _ resource: ResourceDefinition, _ warnings: Warnings?, _ request: () -> AdmissionRequest
+  ) async throws(StatusError) {
+    guard resource.kind.group != ResourceDefinition.webhookGroup,
+      let bound = try await bound.settled(),
+      !bound.isEmpty
+    else { return }
+    let request = request()
+    let (versions, find) = (context.scheme().versions(of: resource), context.find)
+    var refusal: StatusError?
+    for one in bound {
+      guard let version = try await one.filter.version(for: request, of: versions, find) else {
+        continue
+      }
+      var facts = try await context.converter.converted(request, to: version).facts(in: version, context.authorizer)
+      facts.namespace = try await request.namespaceObject(find) ?? .null
+      for binding in one.bindings {
+        guard try await binding.filter.version(for: request, of: versions, find) != nil else {
+          continue
+        }
+        // The others are judged, too, as they may warn.
+        let denial = try await judge(facts, request, by: one.policy, binding, warnings)
+        refusal = refusal ?? denial
+      }
+    }
+    if let refusal { throw refusal }
+  }
+
+  private func judge(
+    _ facts: AdmissionFacts, _ request: AdmissionRequest, by policy: AdmissionPolicy,
+    _ binding: PolicyBinding, _ warnings: Warnings?
+  ) async throws(StatusError) -> StatusError? {
+    let parameters: [Value]
+    switch try await context.parameters.find(policy.parameterKind, binding, request) {
+    case .found(let found): parameters = found
+    case .wrong(let message, let isPolicy):
+      if policy.ignoresFailures { return nil }
+      let place = isPolicy ? "" : " with binding '\(binding.name)'"
+      return request.refusal(
+        "ValidatingAdmissionPolicy '\(policy.name)'\(place) denied request: failed to configure "
+          + "\(isPolicy ? "policy" : "binding"): \(message)")
+    }
+    var refusal: StatusError?
+    for value in parameters {
+      var facts = facts
+      facts.parameters = value
+      facts = await request.answering(facts, by: context.authorizer) { _ = policy.judge($0) }
+      for denial in policy.judge(facts) {
+        let subject = "ValidatingAdmissionPolicy '\(policy.name)' with binding '\(binding.name)'"
+        if binding.warns {
+          warnings?.add(["Validation failed for \(subject): \(denial.message)"])
+        }
+        if binding.audits {
+          let failure: Value = [
+            "message": Value(denial.message), "policy": Value(policy.name), "binding": Value(binding.name),
+            "validationActions": Value(binding.actions),
+          ]
+          RequestAudit.current?.annotate(
+            "validation.policy.admission.k8s.io/validation_failure", Value.array([failure]).jsonString)
+          context.logger.notice(
+            "validation failed for {subject}: {reason}",
+            metadata: [
+              "subject": "\(subject)", "reason": "\(denial.message)", "resource": "\(request.resource.groupResource)",
+              "name": "\(request.name)",
+              "namespace": "\(request.namespace)", "user": "\(request.user.name)",
+            ])
+        }
+        if binding.denies, refusal == nil {
+          refusal = request.refusal("\(subject) denied request: \(denial.message)", denial.reason)
+        }
+      }
+    }
+    return refusal
+  }
+}
+
+extension AdmissionRequest {
+  /// The answer to a request that a policy denies.
+  ///
+  /// - Parameter reason: the policy's; empty for the usual one.
+  fileprivate func refusal(_ message: String, _ reason: String = "") -> StatusError {
+    var error = StatusError.forbidden(resource.groupResource, name: name, why: message)
+    error.reason = reason.isEmpty ? .invalid : StatusError.Reason(reason)
+    error.code =
+      switch error.reason {
+      case .forbidden: 403
+      case .requestEntityTooLarge: 413
+      default: 422
+      }
+    error.details?.causes.append(StatusError.Cause(reason: "", message: message))
+    return error
+  }
+}

@@ -1,0 +1,149 @@
+import HTTPServer
+import KubeAPI
+import KubeSchema
+import Primitives
+
+/// What a DELETE asks for, from its body or its query.
+package struct DeleteOptions: Sendable {
+  enum Propagation: String, Sendable {
+    case background = "Background"
+    case foreground = "Foreground"
+    case orphan = "Orphan"
+  }
+
+  var gracePeriodSeconds: Int64?
+  var propagation: Propagation?
+  package var uid: String?
+  package var revision: Revision?
+  /// Whether the body asks for a dry run. kubectl sends the option in the body, not in the query.
+  var isDryRun = false
+  /// Whether the client sent `orphanDependents=false`. Only such a client gets 202 if the object still exists.
+  private(set) var expectsToWait = false
+  /// Set for an eviction that used no disruption budget. The deletion fails with ``turnedReady`` if the pod has become
+  /// ready since.
+  var sparesReadyPod: Bool = false
+
+  static let turnedReady: StatusError = .tooManyRequests("the pod became ready during eviction", retryAfterSeconds: 1)
+  private static let kind: GroupVersionKind = GroupVersionKind(group: "", version: "v1", kind: "DeleteOptions")
+  private static let schema: Schema? = SchemaCatalog.kubernetes.schema(named: "meta.v1.DeleteOptions")
+
+  package init() {}
+
+  init(_ request: HTTPRequest) throws(StatusError) {
+    if !request.body.isEmpty {
+      try self.init(sent: RequestBody.value(of: request, kind: Self.kind))
+      return
+    }
+    var value: Value = [:]
+    if let text = request.target.value(of: "gracePeriodSeconds"), !text.isEmpty {
+      guard let seconds = Int64(text) else {
+        throw .badRequest("strconv.ParseInt: parsing \(quoted(text)): invalid syntax")
+      }
+      value["gracePeriodSeconds"] = .integer(seconds)
+    }
+    value["propagationPolicy"] = Value(request.target.value(of: "propagationPolicy"))
+    if request.target.value(of: "orphanDependents") != nil {
+      value["orphanDependents"] = Value(request.target.isTrue("orphanDependents"))
+    }
+    try self.init(decoded: value)
+  }
+
+  /// Decodes the options in a body or in an Eviction. A value of the wrong type is refused, since ignoring an option
+  /// could delete something by mistake.
+  init(sent: Value) throws(StatusError) {
+    guard let schema = Self.schema else { throw .internalError("no schema for DeleteOptions") }
+    let value: Value
+    do throws(SchemaError) { value = try schema.decode(sent).value } catch {
+      throw .undecodable(Self.kind, error.message)
+    }
+    try self.init(decoded: value)
+  }
+
+  private init(decoded value: Value) throws(StatusError) {
+    var errors: [FieldError] = []
+    let dryRun = value["dryRun"].strings
+    isDryRun = !dryRun.isEmpty
+    if dryRun.contains(where: { $0 != "All" }) {
+      errors.append(.notSupported(FieldPath("dryRun"), Value(dryRun), ["All"]))
+    }
+    gracePeriodSeconds = value["gracePeriodSeconds"].integer
+    let (policy, orphan) = (value["propagationPolicy"].string, value["orphanDependents"].bool)
+    uid = value["preconditions"]["uid"].string
+    if let text = value["preconditions"]["resourceVersion"].string {
+      guard let number = Int64(text) else {
+        throw .badRequest("Invalid value: \(quoted(text)): invalid resource version")
+      }
+      revision = Revision(number)
+    }
+    if policy != nil && orphan != nil {
+      errors.append(
+        .invalid(
+          FieldPath("propagationPolicy"), Value(policy),
+          "orphanDependents and deletionPropagation cannot be both set"))
+    }
+    if let policy, !policy.isEmpty {
+      propagation = Propagation(rawValue: policy)
+      if propagation == nil {
+        errors.append(
+          .notSupported(
+            FieldPath("propagationPolicy"), .string(policy),
+            ["Foreground", "Background", "Orphan", "nil"], keepsOrder: true))
+      }
+    } else if let orphan {
+      propagation = orphan ? .orphan : .background
+    }
+    expectsToWait = orphan == false
+    if let seconds = gracePeriodSeconds, seconds < 0 {
+      // A negative grace period is treated as the shortest one, 1 second. Source: Kubernetes' validation.
+      gracePeriodSeconds = 1
+    }
+    if !errors.isEmpty { throw .invalidOptions(errors, kind: "DeleteOptions") }
+  }
+
+  /// - Throws: 409 where the client means another object, or another version of it.
+  func checkPreconditions(_ object: StoredObject, of resource: ResourceDefinition) throws(StatusError) {
+    let kind = GroupResource(group: resource.kind.group, resource: resource.kind.kind)
+    if let uid, uid != object.uid {
+      throw .conflict(
+        kind, name: object.name,
+        why: "the UID in the precondition (\(uid)) does not match the UID in record (\(object.uid)). "
+          + "The object might have been deleted and then recreated")
+    }
+    if let revision, revision != object.revision {
+      throw .conflict(
+        kind, name: object.name,
+        why: "the ResourceVersion in the precondition (\(revision)) does not match the ResourceVersion in record "
+          + "(\(object.revision)). The object might have been modified")
+    }
+    if sparesReadyPod, case let pod = PodView(object.value), pod.isReady, !pod.isBeingDeleted { throw Self.turnedReady }
+  }
+
+  // MARK: Dependents
+
+  /// The propagation policy when the request names none. The object's finalizers decide first, then its kind.
+  static func defaultPropagation(
+    of resource: ResourceDefinition, finalizers: [String]
+  ) -> Propagation? {
+    guard orphansByDefault(resource), !finalizers.contains("foregroundDeletion") else { return nil }
+    return .orphan
+  }
+
+  /// Jobs and ReplicationControllers orphan their pods by default, as they did before Kubernetes had garbage
+  /// collection. Source: Kubernetes, "Jobs" and "ReplicationController".
+  private static func orphansByDefault(_ resource: ResourceDefinition) -> Bool {
+    isJob(resource) || resource.groupResource == GroupResource(group: "", resource: "replicationcontrollers")
+  }
+
+  private static func isJob(_ resource: ResourceDefinition) -> Bool {
+    resource.groupResource == GroupResource(group: "batch", resource: "jobs")
+  }
+
+  /// The warning for a client that deletes a Job without a propagation policy.
+  func warnings(for resource: ResourceDefinition) -> [String] {
+    guard propagation == nil, Self.isJob(resource) else { return [] }
+    return [
+      "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them "
+        + "or set propagationPolicy=Orphan to suppress this warning"
+    ]
+  }
+}

@@ -1,0 +1,98 @@
+import ClusterSettings
+import EtcdTransport
+import HostEnvironment
+import KubeAPI
+import Logging
+import Primitives
+import Synchronization
+
+/// The version of Kubernetes that the cluster serves. `Docs/Internals/Formats/Cluster.md` has the format.
+struct VersionSetting: ClusterSetting {
+  let key: String = "/registry/clusterversion/kubernetes"
+
+  func encode(_ version: KubernetesVersion) -> [UInt8] { (["version": Value(version.description)] as Value).json }
+
+  func decode(_ stored: [UInt8]) throws -> KubernetesVersion {
+    guard let text: String = (try? Value(json: stored))?["version"].string else {
+      throw StartFailure("the store's record \(key) is damaged: it must hold the cluster's version of Kubernetes")
+    }
+    guard let version: KubernetesVersion = KubernetesVersion(text) else {
+      throw StartFailure("the cluster serves Kubernetes \(text), which this build lacks: install a newer build")
+    }
+    return version
+  }
+}
+
+/// Makes a server serve the cluster's version, even when that version is raised while the server runs.
+///
+/// A store without the record is a new cluster if it has no namespaces, and otherwise a cluster that predates the
+/// record. So the record is written before the first namespace. A server that can't serve the cluster's version stops:
+/// at a lower one it would drop fields that the others accept.
+package final class VersionKeeper: Sendable {
+  private static let retryInterval: Duration = .milliseconds(200)
+
+  /// `--emulated-version`.
+  private let emulated: KubernetesVersion?
+  private let setting: VersionSetting = VersionSetting()
+  private let store: any ObjectStore
+  private let schemes: SchemeSource
+  private let logger: Logger
+  private let hasLoaded: Atomic<Bool> = Atomic(false)
+
+  package init(emulated: KubernetesVersion?, store: any ObjectStore, schemes: SchemeSource, logger: Logger) {
+    (self.emulated, self.store, self.schemes, self.logger) = (emulated, store, schemes, logger)
+  }
+
+  var isLoaded: Bool { hasLoaded.load(ordering: .acquiring) }
+  package var current: KubernetesVersion { schemes.servedVersion }
+
+  /// Reads the version, and gives a new cluster one. It waits for the store until the task is cancelled.
+  package func load() async throws {
+    while !Task.isCancelled {
+      do {
+        let namespaces: StoreQuery = StoreQuery(.prefix(Array("/registry/namespaces/".utf8)), limit: 1)
+        let first: KubernetesVersion = try await store.read(namespaces).records.isEmpty ? emulated ?? .newest : .oldest
+        let absent: KubernetesVersion? = first == .oldest ? first : nil
+        return try serve(await setting.update(in: StoreSettings(store), absent: absent) { $0 ?? first })
+      } catch let error as StoreError {
+        if Task.isCancelled { return }
+        logger.warning("cannot read the cluster's version from the store: {error}", metadata: ["error": "\(error)"])
+        try? await Task.pause(for: Self.retryInterval)
+      }
+    }
+  }
+
+  /// Calls `onRise` whenever the version has risen above `first`, until the task is cancelled.
+  package func follow(from first: KubernetesVersion, onRise: () async -> Void) async throws {
+    var known: KubernetesVersion = first
+    while !Task.isCancelled {
+      // Store errors are ignored here, because the watch cache already reports them.
+      if let (record, revision) = try? await store.get(setting.key) {
+        if let record { try serve(setting.decode(record.value)) }
+        if known != current {
+          known = current
+          logger.notice("the cluster now serves Kubernetes {version}", metadata: ["version": "\(known)"])
+          await onRise()
+        }
+        try? await store.watch(.key(Array(setting.key.utf8)), from: revision.next) { update in
+          if case .changes = update { throw CancellationError() }
+        }
+      }
+      try? await Task.pause(for: Self.retryInterval)
+    }
+  }
+
+  package func raise(to version: KubernetesVersion) async throws {
+    try serve(await setting.update(in: StoreSettings(store), absent: .oldest) { max($0 ?? version, version) })
+  }
+
+  private func serve(_ version: KubernetesVersion) throws {
+    if let emulated, emulated != version {
+      let advice: String = emulated < version ? "a version can't be lowered" : "then run 'martlet version raise'"
+      throw StartFailure(
+        "the cluster serves Kubernetes \(version): start without --emulated-version=\(emulated); \(advice)")
+    }
+    schemes.raise(to: version)
+    hasLoaded.store(true, ordering: .releasing)
+  }
+}

@@ -1,0 +1,93 @@
+import HTTPServer
+import KubeAPI
+import KubeSchema
+
+/// An object as a client sent it: read, checked for its kind, brought into its schema's form.
+struct RequestBody: Sendable {
+  var value: Value
+  /// The paths of fields that the schema doesn't know; they were dropped.
+  var unknown: [String]
+  /// The paths of keys that came more than once; the last one counts.
+  var duplicates: [String]
+
+  static let mediaTypes = [
+    "application/json", "application/yaml", ProtobufObject.mediaType,
+  ]
+
+  /// Reads a body as JSON, YAML or protobuf, by its Content-Type. No type means JSON: old kubectls send none.
+  static func parse(
+    _ request: HTTPRequest, kind: GroupVersionKind
+  ) throws(StatusError) -> Value.Parsed {
+    let type =
+      MediaRange.parse(request.fields.elements(of: "Content-Type")).first?.type ?? "application/json"
+    switch type {
+    case "application/json", "application/x-www-form-urlencoded":
+      do throws(JSONError) { return try Value.parse(request.body) } catch {
+        throw .unparsable(kind, error)
+      }
+    case ProtobufObject.mediaType:
+      do throws(ProtobufError) {
+        return Value.Parsed(value: try ProtobufObject.decode(request.body), duplicates: [])
+      } catch {
+        throw .badRequest(error.message)
+      }
+    case "application/yaml": return try Value.Parsed(yamlOf: request)
+    default:
+      throw .unsupportedMediaType(mediaTypes)
+    }
+  }
+
+  /// Reads the options of a DELETE, or the body of a subresource. A body of another kind would read as an empty one, and
+  /// delete a pod or scale to zero. Any version will do: clients send DeleteOptions in the version of the resource.
+  static func value(of request: HTTPRequest, kind: GroupVersionKind) throws(StatusError) -> Value {
+    let value = try parse(request, kind: kind).value
+    let given = value["kind"].string ?? ""
+    if given.isEmpty || given == kind.kind { return value }
+    throw .badRequest("the request body must be of kind \(kind.kind), not \(quoted(String(given.prefix(100))))")
+  }
+
+  /// Reads an object of a resource and brings it into its schema's form.
+  init(_ request: HTTPRequest, of resource: ResourceDefinition) throws(StatusError) {
+    let parsed = try Self.parse(request, kind: resource.kind)
+    let decoded = try resource.decode(parsed.value)
+    value = decoded.value
+    unknown = decoded.unknownFields
+    duplicates = parsed.duplicates
+  }
+
+  /// Brings the result of a patch into its schema's form.
+  ///
+  /// - Parameter old: what was patched.
+  init(
+    patched value: Value, by patch: Patch, of resource: ResourceDefinition, from old: Value = .null,
+    subresource: String = ""
+  ) throws(StatusError) {
+    var (object, unknown) = (value, [String]())
+    try PodStatusWrite.skippingSpec(of: &object, from: old, resource, subresource: subresource) {
+      (object) throws(StatusError) in
+      let decoded = try resource.decode(object) { error in
+        patch.refusal(of: value, patch.kind == .strategic ? error.patchMessage : error.message)
+      }
+      (object, unknown) = (decoded.value, decoded.unknownFields)
+    }
+    self.value = object
+    self.unknown = unknown
+    duplicates = patch.duplicates
+  }
+
+  /// Applies the client's wish about what strict validation found.
+  ///
+  /// - Parameter error: what to answer where it was to be strict.
+  /// - Returns: the warnings to send along.
+  func judge(
+    _ validation: WriteOptions.FieldValidation,
+    _ error: (_ unknown: [String], _ duplicates: [String]) -> StatusError
+  ) throws(StatusError) -> [String] {
+    if unknown.isEmpty && duplicates.isEmpty { return [] }
+    switch validation {
+    case .ignore: return []
+    case .warn: return StatusError.strictProblems(unknown: unknown, duplicates: duplicates)
+    case .strict: throw error(unknown, duplicates)
+    }
+  }
+}

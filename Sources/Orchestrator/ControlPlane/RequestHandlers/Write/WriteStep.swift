@@ -1,0 +1,75 @@
+import KubeAPI
+import KubeSchema
+
+/// The steps of a write, in the order in which they run. Create, update, patch, apply and their dry runs all take this
+/// list. The order is kube-apiserver's: mutating admission, the kind's strategy, validating admission.
+///
+/// To add a step, add a case at its place, say in `applies` which writes take it, and run it in `AdmissionChain`.
+///
+/// ResourceQuota is no step: it runs with the store transaction (`WritePipeline`).
+enum WriteStep: CaseIterable {
+  case defaulting
+  case ownerReferenceDeduplication
+
+  // Mutating admission.
+  case namespaceLifecycle
+  /// Runs before the webhooks: a node is checked for the object that it sent, not for changes that webhooks make.
+  case nodeRestriction
+  /// Records the client as the manager of the fields that it changed. Fields that later steps add have no manager.
+  case managedFields
+  /// ServiceAccount, DefaultTolerationSeconds, Priority, RuntimeClass and the others of `Admission.mutate`.
+  case mutatingPlugins
+  case mutatingWebhooks
+
+  // The kind's strategy.
+  case prepare
+  /// After the strategy, which discards what a status update does to the spec.
+  case olderBuildTaint
+  case customResourceNaming
+  /// An update that changes nothing skips to the policies and webhooks, and isn't stored.
+  case noOpDetection
+  /// A write whose cluster IP or node port turns out to be taken resumes here.
+  case serviceAllocation
+  case validation
+  case timeZoneValidation
+
+  // Validating admission.
+  /// CertificateApproval and CertificateSigning.
+  case certificateSigner
+  case claimStatus
+  /// PodResizeValidator and NodeDeclaredFeatureValidator.
+  case resize
+  /// RBAC: nobody grants a permission that they don't have.
+  case escalationCheck
+  /// LimitRanger and PersistentVolumeClaimResize.
+  case limitRanger
+  case priority
+  case podSecurity
+  case warnings
+  /// ValidatingAdmissionPolicy, then ValidatingAdmissionWebhook.
+  case policiesAndWebhooks
+
+  static let all: ArraySlice<WriteStep> = allCases[...]
+  static let fromServiceAllocation: ArraySlice<WriteStep> = all.drop { $0 != .serviceAllocation }
+
+  /// Whether a write takes this step. A step may still find that the kind is none of its business.
+  func applies(to write: WriteRequest) -> Bool {
+    switch self {
+    case .defaulting, .ownerReferenceDeduplication, .prepare, .podSecurity, .warnings: true
+    case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
+    case .mutatingPlugins: write.isCreate || write.subresource.isEmpty
+    case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
+      write.options.author != nil
+    case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)
+    case .olderBuildTaint: write.resource.plural == "nodes" && write.resource.kind.group.isEmpty
+    case .claimStatus: write.subresource == "status" && write.resource.kind.group == "resource.k8s.io"
+    case .resize: write.subresource == "resize"
+    case .noOpDetection: !write.isCreate
+    case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
+    case .managedFields: write.fields != nil
+    case .validation: write.subresource != "finalize"
+    case .timeZoneValidation, .priority: write.subresource.isEmpty
+    case .limitRanger: write.subresource.isEmpty || write.subresource == "resize"
+    }
+  }
+}
