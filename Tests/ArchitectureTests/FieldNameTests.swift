@@ -2,8 +2,8 @@ import Foundation
 import TestKit
 import Testing
 
-/// `object["sepc"]["replicas"]` compiles, and reads null. So wherever the orchestrator's source names a field within another
-/// one, the published schema must have it there. In controllers, scheduler and kubelet a lone key must be a field, too.
+/// `object["sepc"]["replicas"]` compiles, and reads null. So every pair of nested keys in the orchestrator's source
+/// must exist in the published schema. In the controllers, scheduler and kubelet, single keys must be fields too.
 @Suite struct FieldNameTests {
   /// Fields of types that the schema table doesn't have.
   static let others: Set<String> = [
@@ -37,7 +37,8 @@ import Testing
     "linux.gidMappings", "linux.namespaces", "linux.uidMappings", "memory.swap", "root.path",
   ]
 
-  /// Which fields the schema has within which, as `spec.replicas`, and the fields whose keys are the users' own.
+  /// The schema's parent-child field pairs (such as `spec.replicas`), its fields with user-defined keys, and all its
+  /// field names.
   static func published() throws -> (nested: Set<String>, maps: Set<String>, names: Set<String>) {
     let path = Peers.repository + "/Sources/Orchestrator/API/KubeSchema/Schema/SchemaTable.swift"
     var types: [Substring: [(name: Substring, type: Substring)]] = [:]
@@ -88,7 +89,7 @@ import Testing
     "cpu", "memory", "storage", "Authorization", "Upgrade", "usage", "window", "timestamp", "defaultAction", "Width",
     "Height", "kubeconfig",
   ]
-  /// They write the kubelet's own documents.
+  /// Files exempt from the single-key check, because they write the kubelet's own JSON documents.
   static let otherFiles = ["StatsDetail", "StatsSummary", "Agent+Configuration"].map { "NodeAgent/\($0).swift" }
 
   static func unknownKeys(in text: String, _ names: Set<String>) -> [String] {

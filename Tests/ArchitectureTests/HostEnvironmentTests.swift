@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// What the cluster's simulator runs takes time and random numbers from `HostEnvironment`.
+/// Code that runs in the cluster simulator must get the time and random numbers from `HostEnvironment`.
 @Suite struct HostEnvironmentTests {
   static let direct = [
     "ContinuousClock", "SuspendingClock", "clock_gettime", " Date()", "(Date()", "Date.now", "SinceNow", "DispatchTime",
@@ -9,7 +9,7 @@ import Testing
     "SystemRandomNumberGenerator", ".random(in:", "Bool.random()", ".randomElement()", ".shuffled()", ".shuffle()",
   ]
 
-  /// They serve real sockets, so the simulator never runs them.
+  /// Exempt files: they use real sockets, so the simulator never runs them.
   static let sockets: Set<String> = [
     "RequestHandlers/NodeConnection.swift", "RequestHandlers/NodeUpgrade.swift", "Controllers/NodeAddressProof.swift",
     "NodeAgent/GRPCHealthCheck.swift", "NodeAgent/DoctorSocket.swift", "ServiceProxy/DatagramForwarder.swift",

@@ -5,12 +5,12 @@ import TestKit
 struct Manifest {
   struct Target {
     var name: String
-    /// From the root of the repository.
+    /// Relative to the root of the repository.
     var path: String
     /// Modules of this package and of others.
     var dependencies: Set<String>
 
-    /// Such as `Store` for what lies in `Sources/Store`; nil outside of `Sources`.
+    /// The target's folder under `Sources`, such as `Store` for a target in `Sources/Store`; nil outside `Sources`.
     var folder: String? {
       let parts = path.split(separator: "/").map(String.init)
       return parts.first == "Sources" ? parts[1] : nil

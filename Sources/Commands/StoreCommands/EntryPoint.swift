@@ -18,7 +18,7 @@ public enum EntryPoint {
 
   /// Runs the subcommand of `root` that the arguments name, after `normalise` has rewritten them.
   ///
-  /// On the main thread: the allocator is set up before a second thread exists.
+  /// Runs on the main thread, so that the allocator is set up before a second thread exists.
   @MainActor public static func run(
     _ root: any ParsableCommand.Type, normalise: @Sendable ([String]) -> [String] = { $0 }
   ) async {
@@ -28,13 +28,13 @@ public enum EntryPoint {
     if given.first == "apiserver" {
       Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4)
       #if !DEBUG
-        // Its own modules are built without the checks, and SwiftNIO's take 4% of a small write.
+        // The API server's hot paths are built without exclusivity checks. SwiftNIO's checks take 4% of a small write.
         skip_exclusivity_checks()
       #endif
     }
     Supervision.follow()
     LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
-    // A member's flags say where its log goes.
+    // `store` sets up logging itself, because its flags choose the log outputs.
     if given.first != "store" { LoggingSystem.bootstrap(LogLines.standardError.handler) }
     do {
       try checkArguments(given)
@@ -58,7 +58,7 @@ public enum EntryPoint {
       let code = root.exitCode(for: error)
       guard code != .success else { root.exit(withError: error) }
       let message = root.message(for: error)
-      // As etcdctl says it, where etcdctl's users look.
+      // `ctl` reports errors with etcdctl's wording and on the same output stream.
       let isCtl = given.first == "ctl"
       if isCtl, !message.isEmpty {
         CtlOutput.complain("Error: \(GoText.flagError(message))")
@@ -69,10 +69,10 @@ public enum EntryPoint {
     }
   }
 
-  /// What the process is to do. Started by the name of one of etcd's programs or of Kubernetes' control plane, as
-  /// through a link, it does that one's work.
+  /// The command-line arguments. If the program was started under the name of an etcd or Kubernetes control plane
+  /// program, such as through a symlink, the matching subcommand is prepended.
   private static func givenArguments() -> [String] {
-    // Swift repairs text that is no UTF-8: another key would be written than the one that was meant.
+    // Read the raw bytes: Swift repairs invalid UTF-8, so a command would write a different key than the user gave.
     let given = (1..<max(1, Int(CommandLine.argc))).compactMap { CommandLine.unsafeArgv[$0] }.map { argument in
       String(argumentBytes: Array(UnsafeRawBufferPointer(start: argument, count: strlen(argument))))
     }
@@ -86,7 +86,7 @@ public enum EntryPoint {
     return [part] + given
   }
 
-  /// Only `ctl` has arguments of any bytes, and looks at its own.
+  /// Rejects arguments that aren't UTF-8, except for `ctl`, which accepts arbitrary bytes and checks its own arguments.
   private static func checkArguments(_ given: [String]) throws(UsageFailure) {
     guard given.first != "ctl", let position = given.firstIndex(where: \.hasStandIns) else { return }
     throw UsageFailure("argument \(position + 1) is not UTF-8")

@@ -2,7 +2,7 @@ import ArgumentParser
 import Diagnostics
 import StoreMember
 
-/// The program with the store alone.
+/// The root command of `martlet-store`, the program that contains only the store.
 public struct MartletStore: AsyncParsableCommand {
   public static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "martlet-store", abstract: "A replicated key-value store with etcd's API, and its tools.",

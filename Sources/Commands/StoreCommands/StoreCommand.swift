@@ -122,7 +122,7 @@ struct StoreCommand: AsyncParsableCommand {
   @OptionGroup(title: "Moving in from a running etcd")
   var move: StoreMoveFlags
 
-  /// Begins on the main thread, so that no other thread has taken an arena before their number is set.
+  /// Starts on the main thread, so that no other thread takes a malloc arena before the number of arenas is set.
   @MainActor func run() async throws {
     try await run(StoreConfiguration(self))
   }
@@ -154,13 +154,13 @@ struct StoreCommand: AsyncParsableCommand {
       }
     } catch {
       let isRetired = Supervision.isSupervised && error.firstCause(ReplicaFailure.self)?.isRemoval == true
-      // What is thrown goes to standard error.
+      // A rethrown error reaches only standard error, so log it if there is a log file or it won't be rethrown.
       if outputs.hasFile || isRetired {
         log.critical("{error}", metadata: ["msg": "the member failed", "error": "\(error)"])
       }
       guard isRetired else { throw error }
     }
-    // By itself a removed member exits as etcd does.
+    // Without a supervisor, a removed member exits with the same status as etcd.
     if Supervision.isSupervised { Glibc.exit(ExitStatus.removed.rawValue) }
   }
 
@@ -173,7 +173,7 @@ struct StoreCommand: AsyncParsableCommand {
       // The new process inherits this thread's signal mask.
       var none: sigset_t = sigset_t()
       pthread_sigmask(SIG_SETMASK, &none, nil)
-      // The path keeps the process's name, but may be gone after an upgrade.
+      // Try the executable's own path first: it preserves the process name, but may be gone after an upgrade.
       for path in [Executable.ownPath ?? "", "/proc/self/exe"] { execv(path, CommandLine.unsafeArgv) }
     }
     throw StartFailure("the member stopped at a damaged file, which its next start repairs")

@@ -22,7 +22,7 @@ extension StoreConfiguration {
     backups = try flags.backups.plan(member: name, dataDirectory: dataDirectory)
     forcesNewCluster = flags.forceNewCluster
     discovery = try StoreDiscovery(flags)
-    // Whoever listens on any port may leave it at that.
+    // Port 0 (any free port) is allowed here too, because the advertised URLs default to the listen URLs.
     let advertised = try list(
       "--advertise-client-urls", flags.advertiseClientUrls ?? flags.listenClientUrls, takesAnyPort: true)
     advertisedClients = advertised.map(\.url)
@@ -30,12 +30,12 @@ extension StoreConfiguration {
     clusterToken = flags.initialClusterToken
     initialCluster = try StoreConfiguration.parseCluster(
       flags.initialCluster ?? "\(flags.name)=\(flags.initialAdvertisePeerUrls)")
-    // Of one that has run, the flags that found a cluster may be of another time, or missing.
+    // If the member has run before, its cluster bootstrap flags may be outdated or missing.
     let hasRun = (try? FileManager.default.contentsOfDirectory(atPath: "\(dataDirectory)/snap"))?.isEmpty == false
     if let url = advertised.first(where: \.isAnyAddress)?.url {
       let reason = "--advertise-client-urls must name addresses that clients can connect to, and \(url) is not one"
-      // As in etcd, whoever says so himself is believed. So is a member that has run with it: clients that know the
-      // address otherwise are served.
+      // As in etcd, accept a wildcard address that was set explicitly. Also accept it if the member has run before:
+      // clients that get the member's address from elsewhere can still connect.
       guard hasRun || flags.advertiseClientUrls != nil else { throw UsageFailure(reason) }
       warnings.append(reason)
     }
@@ -80,7 +80,7 @@ extension StoreConfiguration {
     replica.groupCommitInterval = .milliseconds(Int64(flags.groupCommitInterval))
     // Zero means the default, as in etcd.
     replica.snapshotCount = flags.snapshotCount == 0 ? nil : flags.snapshotCount
-    // As in etcd: zero is the default, less than zero none at all.
+    // As in etcd, zero means the default quota, and a negative value disables the quota.
     if flags.quotaBackendBytes != 0 { replica.quotaBytes = UInt64(exactly: flags.quotaBackendBytes) }
     guard flags.maxRequestBytes > 0, flags.maxRequestBytes <= ReplicaLimits.largestRequest else {
       throw UsageFailure("--max-request-bytes must be 1 to \(ReplicaLimits.largestRequest)")
@@ -100,7 +100,7 @@ extension StoreConfiguration {
 }
 
 extension StoreDiscovery {
-  /// Nil where members are given otherwise.
+  /// Nil unless `--discovery-srv` is set.
   init?(_ flags: StoreCommand) throws {
     guard let domain = flags.discoverySrv, !domain.isEmpty else { return nil }
     guard flags.initialCluster?.nilIfEmpty == nil else {

@@ -2,7 +2,7 @@ import Foundation
 import TestKit
 import Testing
 
-/// The bugs of `Tests/PlantedBugs` are compiled only by a long test, so this suite notices when the source leaves them behind.
+/// Checks that the patches in `Tests/PlantedBugs` still apply to the source, since only a long test compiles them.
 @Suite(.needs("python")) struct PlantedBugTests {
   @Test func everyBugStillApplies() throws {
     let outcome = try Program(path: Peers.repository + "/Scripts/prepare/plant-bugs").run(["--check"])

@@ -2,7 +2,7 @@ import Foundation
 import TestKit
 import Testing
 
-/// Scripts that a release offered stay where it had them.
+/// Scripts that shipped in a release must stay available at their released paths.
 @Suite(.needs("python")) struct ReleasedPathTests {
   static let scripts = [
     "bench", "bench-orchestrator", "bench-plot", "bench-scale", "bench-windows", "build-kubernetes", "counts",

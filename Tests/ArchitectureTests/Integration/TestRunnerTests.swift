@@ -1,7 +1,7 @@
 import TestKit
 import Testing
 
-/// `Scripts/test` must not pass what it hasn't run.
+/// `Scripts/test` must not report success for tests that it hasn't run.
 @Suite(.needs("python")) struct TestRunnerTests {
   /// Runs Python with the runner's modules, in an empty folder.
   private func run(_ code: String) throws -> String {
@@ -74,7 +74,7 @@ import Testing
     #expect(try run(code).split(separator: "\n").last == chosenAndInstalled[...])
   }
 
-  /// Each job waits until all three have started, which is possible only beyond the width of one.
+  /// Each job waits until all three have started, which requires the pool to exceed its normal limit of one job.
   @Test(arguments: [(2, 2, true), (0, 2, false), (2, 1, false)])
   func moreSuitesThanCoresRunOnlyInSpareTime(spareCores: Int, extra: Int, passes: Bool) throws {
     let code = """

@@ -12,7 +12,7 @@ api=$(k config view -o 'jsonpath={.clusters[0].cluster.server}')
 read -r node port < <(k get nodes -o 'jsonpath={.items[0].status.addresses[0].address} {..kubeletEndpoint.Port}{"\n"}')
 admin=(--cacert "$data/pki/ca.crt" --cert "$data/pki/admin.crt" --key "$data/pki/admin.key")
 
-# check NUMBERS MET NOT-MET SEEN: the first pattern that matches what was seen decides.
+# check NUMBERS MET NOT-MET SEEN: matches the output SEEN against MET, then NOT-MET. The first match decides.
 check() {
   if [[ $4 =~ $2 ]]; then echo "$1|met"; elif [[ $4 =~ $3 ]]; then echo "$1|not met"; else
     echo "$1 saw: $4" >&2

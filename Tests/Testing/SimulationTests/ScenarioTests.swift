@@ -5,7 +5,7 @@ import Testing
 /// Without a planted bug every scenario passes, so a failure with one is due to that bug.
 @Suite struct ScenarioTests {
   @Test(arguments: Scenario.allCases) func isSoundWithoutABug(scenario: Scenario) throws {
-    // The first seeds that found a bug, where those are not just seed 1.
+    // Run the first seeds that found a planted bug in the scenario. For most scenarios that is just seed 1.
     let seeds: [UInt64] =
       switch scenario {
       case .replacedLeaders: [27]

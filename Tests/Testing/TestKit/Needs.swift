@@ -28,7 +28,7 @@ private struct TestTool: Decodable {
     } catch { fatalError("cannot read Tests/tools.json: \(error)") }
   }()
 
-  /// Those of a tool and of the tools that it includes that this machine lacks.
+  /// The names of the tools that this machine lacks, among the tool `name` and the tools that it includes.
   static func missing(_ name: String) -> [String] {
     guard let tool = all[name] else { fatalError("Tests/tools.json has no tool '\(name)'") }
     let isPresent: Bool = tool.isPresent && (name != "root" || geteuid() == 0)

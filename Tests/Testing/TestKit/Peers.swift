@@ -1,8 +1,8 @@
 import Foundation
 
-/// Where the programs are that tests against real processes use.
+/// The locations of the programs used by tests that run real processes.
 public enum Peers {
-  /// The root of the repository: the folder above this file that has the manifest, links resolved.
+  /// The root of the repository: the folder above this file that contains `Package.swift`, with symlinks resolved.
   public static let repository: String = {
     var url = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
     repeat {
@@ -13,7 +13,7 @@ public enum Peers {
 
   /// The `martlet` under test: `MARTLET_BINARY`, or else the one that was built with the tests.
   public static let martlet = find([ProcessInfo.processInfo.environment["MARTLET_BINARY"], built("martlet").path])
-  /// The `martlet-store` beside it.
+  /// The `martlet-store` next to the `martlet` under test.
   public static let martletStore: Program? = find([martlet.map { $0.path + "-store" }, built("martlet-store").path])
   /// An older build of `martlet`, which `Scripts/find-bugs/upgrade-run` makes; nil unless `MARTLET_OLDER_BINARY` names it.
   public static let olderMartlet = find([ProcessInfo.processInfo.environment["MARTLET_OLDER_BINARY"]])

@@ -6,7 +6,7 @@ const SECONDS = { y: 31536000, d: 86400, h: 3600, m: 60, s: 1 };
 const DURATION_COLUMNS = /^(Age|Duration|Last Schedule|Last Seen)$/i;
 const { compare } = new Intl.Collator('en', { numeric: true });
 
-/** The number that a cell stands for, else its text. The column tells minutes from thousandths in `5m`. */
+/** A cell's numeric value, or else its text. The column decides whether `5m` means minutes or thousandths. */
 function rank(cell, column) {
   const text = String(cell ?? '');
   if (DURATION_COLUMNS.test(column) && /^(\d+[ydhms])+$/.test(text)) {

@@ -11,7 +11,7 @@ public enum Scenario: String, CaseIterable, Sendable {
   case aimedCrashes = "aimed-crashes"
   /// Leaders are replaced while entries are in flight.
   case replacedLeaders = "replaced-leaders"
-  /// The same with small appends, so that a new leader replicates the entries of earlier terms one by one.
+  /// Like `replacedLeaders`, with small appends, so that a new leader replicates entries of earlier terms one by one.
   case smallAppends = "small-appends"
   case isolatedLeaders = "isolated-leaders"
   /// Leaders always let followers commit on their own.
@@ -26,7 +26,8 @@ public enum Scenario: String, CaseIterable, Sendable {
   /// Leaders change while the clocks run steadily, so that the leases' deadlines can be checked.
   case leasesAtFailover = "leases-at-failover"
   case leasesAtPartition = "leases-at-partition"
-  /// Members come and go. One acknowledgement too few shows only where the number of voters is even.
+  /// Members are added and removed. A quorum that is one acknowledgement short shows only with an even number of
+  /// voters.
   case evenVoters = "even-voters"
   case jointConsensus = "joint-consensus"
   case membershipInSnapshots = "membership-in-snapshots"

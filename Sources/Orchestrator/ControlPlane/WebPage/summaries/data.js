@@ -10,7 +10,7 @@ import { may } from '../rights.js';
 import { button, hidden } from '../widgets.js';
 import { chips, code, pairs, refer, tableCard, users } from './parts.js';
 
-/** Characters of one value on the screen. */
+/** Maximum number of characters shown for one value. */
 const LONGEST = 10000;
 const StorageClass = 'storage.k8s.io/StorageClass';
 
@@ -18,7 +18,7 @@ const decode = (base64) => Uint8Array.from(atob(base64), (each) => each.charCode
 const sizeOf = (base64) => bytes(Math.floor((base64 ?? '').replaceAll('=', '').length * 3 / 4));
 const valueBlock = (text) => h('pre.value', { tabindex: 0 }, short(text, LONGEST));
 
-/** The pods that name a `secret` or a `configMap`. */
+/** Links to the pods that reference a Secret or ConfigMap. `field` is `secret` or `configMap`. */
 const readers = (field, { name, namespace }) => users(Pod, namespace, (spec) => [
   ...(spec.volumes ?? []).flatMap((each) => each.projected?.sources ?? [each]).map((each) => each[field]),
   ...[...spec.initContainers ?? [], ...spec.containers].flatMap(({ env = [], envFrom = [] }) =>
@@ -43,7 +43,7 @@ function textOf(content) {
 }
 
 function secret({ metadata, data = {}, type, immutable }) {
-  // Hidden again when the view is left or the Secret changes.
+  // Revealed values are hidden again when the user leaves the view or the Secret changes.
   const revealed = keep(['revealed', metadata.uid, metadata.resourceVersion], () => new Map());
   const mayGet = may('get', Secret, metadata);
   const row = ([key, value]) => {

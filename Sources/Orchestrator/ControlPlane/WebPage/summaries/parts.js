@@ -9,10 +9,10 @@ import { may } from '../rights.js';
 import { branch, growing } from '../views/tree.js';
 import { card, empty, link, loaded, table, when } from '../widgets.js';
 
-/** Of labels, annotations, conditions and fields. The YAML has all. */
+/** Maximum number of items shown in a list, such as labels or annotations. The YAML view shows them all. */
 export const MOST = 30;
 const ROWS = 100;
-/** Objects that are searched for references to another one. */
+/** Maximum number of objects searched for references to another object. */
 const SEARCHED = 300;
 
 export function chips(texts = []) {
@@ -37,7 +37,10 @@ export function refer(type, name, namespace) {
   return name && link({ apiVersion: group ? `${group}/v1` : 'v1', kind, name, namespace });
 }
 
-/** `rows` are arrays of cells. Columns that no row fills are left out. Without rows it says `none`, or is left out. */
+/**
+ * A card with a table. `rows` are arrays of cells. Empty columns are left out. Without rows, the card shows the text
+ * `none`, or is left out if `none` isn't given.
+ */
 export function tableCard(title, columns, rows = [], none) {
   if (!rows.length) return none && card(title, empty(none));
   const shown = rows.slice(0, ROWS);

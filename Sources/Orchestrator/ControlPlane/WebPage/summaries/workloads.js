@@ -13,7 +13,7 @@ import { ago, chips, code, MOST, pairs, refer, selectedPods, selection, stack, t
 
 const PodMetrics = { group: 'metrics.k8s.io', version: 'v1beta1', plural: 'pods', namespaced: true };
 
-/** Names where a value comes from. A Secret is never read for this. */
+/** Lists a container's environment variables with their values or sources. Never reads a Secret. */
 function environment({ env = [], envFrom = [] }, namespace) {
   const source = (secret, map) =>
     [secret ? 'Secret ' : 'ConfigMap ', refer(secret ? 'Secret' : 'ConfigMap', (secret ?? map)?.name, namespace)];

@@ -1,4 +1,4 @@
-// Creates objects from YAML, as `kubectl create -f` does. Nothing is written until all have passed a dry run.
+// Creates objects from YAML, as `kubectl create -f` does. Nothing is written until all objects pass a dry run.
 
 import { call, callExactly, sleep } from '../api.js';
 import { h } from '../dom.js';
@@ -11,11 +11,11 @@ import { session } from '../session.js';
 import { badge, button, heading, link, note, table } from '../widgets.js';
 
 const OBJECTS = 200;
-/** How often, at intervals of 250 ms, a custom resource waits for its new definition to be served. */
+/** Maximum number of 250 ms waits for a new CustomResourceDefinition to be served before creating its resource. */
 const WAITS = 40;
 const EXAMPLE = 'apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: example\ndata:\n  greeting: hello';
 
-/** By user. A draft outlives its view, as an edit does. */
+/** Drafts, keyed by user. Like an unsaved edit, a draft is kept when the user leaves the view. */
 const drafts = new Map();
 
 addEventListener('beforeunload', (event) => {
@@ -63,7 +63,7 @@ async function post(object, earlier, fallback, dryRun) {
   }
 }
 
-/** Resolves to whether no object was refused. What an earlier attempt has created is skipped. */
+/** Posts the draft's objects, skipping any that an earlier attempt created. Resolves to true if none was refused. */
 async function pass(draft, namespace, dryRun) {
   const earlier = [];
   for (const row of draft.rows) {

@@ -1,4 +1,4 @@
-// What is wrong with a node's machine: what `martlet doctor` prints there.
+// Shows the problems of a node's machine, as `martlet doctor` prints them on that machine.
 
 import { h } from '../dom.js';
 import { count } from '../format.js';

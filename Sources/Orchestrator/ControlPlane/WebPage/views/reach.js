@@ -1,4 +1,4 @@
-// Why a Service or an Ingress can't be reached: what `martlet explain` prints. The server judges every hop.
+// Shows why a Service or an Ingress can't be reached, as `martlet explain` does. The server checks every hop.
 
 import { h } from '../dom.js';
 import { short } from '../format.js';
@@ -20,7 +20,7 @@ const trace = ({ kind, metadata: { namespace, name } }, from) =>
 const verdictNote = ({ state, name, text }, ...rest) =>
   note(STATES[state].tone, h('strong', null, `${name}. `), short(text, 2000), rest);
 
-/** For the summary, where a hop is broken. */
+/** A note for the object's summary, shown only if a hop is broken. */
 export function reachNote(object) {
   const verdict = trace(object).value?.verdict;
   return verdict?.state === 'broken'
