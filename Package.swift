@@ -68,8 +68,9 @@ let optimizedInDebug: [SwiftSetting] =
   isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
 // Optimizing takes most of a build's time. Tests and code that seldom runs are not optimized, and code that mostly
-// waits for the kernel is optimized for size.
-let unoptimized: [SwiftSetting] = inRelease("-Onone")
+// waits for the kernel is optimized for size. The second flag of `unoptimized` saves a process that would
+// check the module's declarations once more.
+let unoptimized: [SwiftSetting] = inRelease("-Onone", "-no-emit-module-separately-wmo")
 let optimizedForSize: [SwiftSetting] = inRelease("-Osize")
 
 // The product runs where no Swift is installed: the runtime and Foundation are in it. `--static-swift-stdlib` would do the

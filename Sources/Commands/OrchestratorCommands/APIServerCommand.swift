@@ -6,6 +6,7 @@ import Linux
 import Logging
 import Machines
 import Primitives
+import RequestHandlers
 import SnapshotStorage
 import StoreMember
 import TransportSecurity

@@ -1,6 +1,7 @@
 import APIServer
 import ArgumentParser
 import Primitives
+import RequestHandlers
 
 /// kube-apiserver's flags for how the API server calls kubelets and aggregated API servers.
 struct APIServerPeerFlags: ParsableArguments {
