@@ -42,6 +42,7 @@ struct CertificateCommand: ParsableCommand {
 
   struct Check: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
+      commandName: "check",
       abstract: "List this machine's certificates and when they expire. Fails if one is not valid now.")
 
     @Option(help: ArgumentHelp(DataDirectory.help))
@@ -71,6 +72,7 @@ struct CertificateCommand: ParsableCommand {
 
   struct Rotate: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
+      commandName: "rotate",
       abstract: "Issue new certificates, and revoke the administrator's certificate and token and all join tokens.")
     @OptionGroup var flags: RotationFlags
 

@@ -28,7 +28,8 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct Status: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List the keys, and whether all API servers have them.")
+    static let configuration = CommandConfiguration(
+      commandName: "status", abstract: "List the keys, and whether all API servers have them.")
     @OptionGroup var place: Place
 
     func run() async throws { try await SecretsEncryption(dataDirectory: place.directory).printStatus() }
@@ -36,7 +37,7 @@ struct SecretsEncryptCommand: ParsableCommand {
 
   struct Enable: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Create a key if none exists, and encrypt all Secrets.")
+      commandName: "enable", abstract: "Create a key if none exists, and encrypt all Secrets.")
     @OptionGroup var place: Place
     @OptionGroup var key: NewKey
 
@@ -49,7 +50,8 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct Disable: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Store all Secrets unencrypted. The keys are kept.")
+    static let configuration = CommandConfiguration(
+      commandName: "disable", abstract: "Store all Secrets unencrypted. The keys are kept.")
     @OptionGroup var place: Place
 
     func run() async throws {
@@ -61,7 +63,8 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct RotateKeys: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Create a new key, and encrypt all Secrets with it.")
+    static let configuration = CommandConfiguration(
+      commandName: "rotate-keys", abstract: "Create a new key, and encrypt all Secrets with it.")
     @OptionGroup var place: Place
     @OptionGroup var key: NewKey
 
@@ -74,7 +77,8 @@ struct SecretsEncryptCommand: ParsableCommand {
   }
 
   struct Reencrypt: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Rewrite all Secrets with the first configured provider.")
+    static let configuration = CommandConfiguration(
+      commandName: "reencrypt", abstract: "Rewrite all Secrets with the first configured provider.")
     @OptionGroup var place: Place
 
     func run() async throws {

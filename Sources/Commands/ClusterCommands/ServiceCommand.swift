@@ -12,7 +12,8 @@ struct ServiceCommand: ParsableCommand {
     subcommands: [Run.self, PrintUnit.self, PrintDataDirectory.self])
 
   struct Run: ParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Execute the command that --service saved.")
+    static let configuration = CommandConfiguration(
+      commandName: "run", abstract: "Execute the command that --service saved.")
 
     func run() throws {
       let settings = try ServiceSettings.load() ?? .standard

@@ -21,7 +21,8 @@ struct TokenCommand: ParsableCommand {
   private static let letters = Array("abcdefghijklmnopqrstuvwxyz0123456789")
 
   struct Create: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Create a token and print it.")
+    static let configuration = CommandConfiguration(
+      commandName: "create", abstract: "Create a token and print it.")
 
     @OptionGroup var administrator: AdministratorFlags
 
@@ -78,7 +79,8 @@ struct TokenCommand: ParsableCommand {
   }
 
   struct List: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List the tokens.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List the tokens.")
 
     @OptionGroup var administrator: AdministratorFlags
 
@@ -111,7 +113,8 @@ struct TokenCommand: ParsableCommand {
   }
 
   struct Delete: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Delete a token.")
+    static let configuration = CommandConfiguration(
+      commandName: "delete", abstract: "Delete a token.")
 
     @OptionGroup var administrator: AdministratorFlags
 

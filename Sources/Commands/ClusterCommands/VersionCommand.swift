@@ -15,6 +15,7 @@ struct VersionCommand: ParsableCommand {
 
   struct Show: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "show",
       abstract: "Print this build's version, the cluster's version, and the machines that need an upgrade.")
 
     @OptionGroup var administrator: AdministratorFlags
@@ -39,7 +40,7 @@ struct VersionCommand: ParsableCommand {
 
   struct Raise: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-      abstract: "Raise the version for all machines. Nothing restarts.",
+      commandName: "raise", abstract: "Raise the version for all machines. Nothing restarts.",
       discussion: """
         Upgrade all machines first: this fails if one runs an older build, or a control-plane machine is down. A \
         version can't be lowered, so save a snapshot first.

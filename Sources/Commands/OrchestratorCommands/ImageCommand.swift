@@ -61,7 +61,7 @@ struct ImageCommand: ParsableCommand {
 
   struct Import: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Import an OCI image layout or a 'docker save' archive.",
+      commandName: "import", abstract: "Import an OCI image layout or a 'docker save' archive.",
       discussion: """
         Archives are what 'docker save', 'podman save --format oci-archive', 'skopeo copy … oci-archive:' \
         and 'docker buildx build --output type=oci' write. Every digest is verified, and every layer \
@@ -115,7 +115,7 @@ struct ImageCommand: ParsableCommand {
 
   struct Remove: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-      abstract: "Remove images from this machine's nodes.",
+      commandName: "remove", abstract: "Remove images from this machine's nodes.",
       discussion:
         "An image's files go with its last name. Running containers go on, but need the image again to restart.")
 
@@ -137,7 +137,8 @@ struct ImageCommand: ParsableCommand {
   }
 
   struct List: ParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List the images of this machine's nodes.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List the images of this machine's nodes.")
 
     @OptionGroup var location: Location
 

@@ -28,7 +28,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Take a snapshot of the running cluster. Retention never removes it.")
+      commandName: "save", abstract: "Take a snapshot of the running cluster. Retention never removes it.")
 
     @Argument(help: "The file to write (default: on-demand-HOST-TIME.tar in the snapshot directory).")
     var file: String?
@@ -67,6 +67,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
   struct List: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
+      commandName: "list",
       abstract: "List this machine's snapshots, oldest first, and verify each; with --s3, list the bucket.",
       aliases: ["ls"])
 
@@ -132,7 +133,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
   struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Restore a cluster from a snapshot, with this machine as its first member.",
+      commandName: "restore", abstract: "Restore a cluster from a snapshot, with this machine as its first member.",
       discussion: """
         Stop all machines of the old cluster first. The file is verified before anything changes, and existing data is \
         moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and the other machines rejoin it. A \

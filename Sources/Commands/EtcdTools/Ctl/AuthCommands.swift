@@ -16,7 +16,8 @@ struct AuthCommand: ParsableCommand {
   }
 
   struct Enable: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Enable authentication.")
+    static let configuration = CommandConfiguration(
+      commandName: "enable", abstract: "Enable authentication.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 
@@ -54,7 +55,8 @@ struct AuthCommand: ParsableCommand {
   }
 
   struct Disable: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Disable authentication.")
+    static let configuration = CommandConfiguration(
+      commandName: "disable", abstract: "Disable authentication.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 
@@ -69,7 +71,8 @@ struct AuthCommand: ParsableCommand {
   }
 
   struct Status: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Show whether authentication is on.")
+    static let configuration = CommandConfiguration(
+      commandName: "status", abstract: "Show whether authentication is on.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 

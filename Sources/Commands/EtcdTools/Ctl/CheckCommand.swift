@@ -13,7 +13,7 @@ struct CheckCommand: ParsableCommand {
 
   struct Perf: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Check the performance of the cluster for 60 seconds.",
+      commandName: "perf", abstract: "Check the performance of the cluster for 60 seconds.",
       discussion:
         "Writes at a fixed rate, with keys of 256 bytes and values of 1,024, and removes them again."
     )

@@ -11,7 +11,8 @@ struct DowngradeCommand: ParsableCommand {
     subcommands: [Validate.self, Enable.self, Cancel.self])
 
   struct Validate: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Ask whether a version is a valid target.")
+    static let configuration = CommandConfiguration(
+      commandName: "validate", abstract: "Ask whether a version is a valid target.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The version, such as 3.5.") var arguments: [String] = []
 
@@ -21,7 +22,8 @@ struct DowngradeCommand: ParsableCommand {
   }
 
   struct Enable: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Begin a downgrade.")
+    static let configuration = CommandConfiguration(
+      commandName: "enable", abstract: "Begin a downgrade.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The version, such as 3.5.") var arguments: [String] = []
 
@@ -31,7 +33,8 @@ struct DowngradeCommand: ParsableCommand {
   }
 
   struct Cancel: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Cancel a downgrade in progress.")
+    static let configuration = CommandConfiguration(
+      commandName: "cancel", abstract: "Cancel a downgrade in progress.")
     @OptionGroup var options: CtlOptions
 
     func run() async throws { try await DowngradeCommand.ask(.cancel, "cancel", "", options) }

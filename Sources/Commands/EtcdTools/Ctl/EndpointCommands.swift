@@ -37,7 +37,8 @@ struct EndpointCommand: ParsableCommand {
 
   struct Health: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Check the healthiness of endpoints: each must take part in a linearizable read.")
+      commandName: "health", abstract: "Check the healthiness of endpoints: each must take part in a linearizable read."
+    )
     @OptionGroup var selection: Selection
 
     private struct Report: Sendable {
@@ -134,7 +135,8 @@ struct EndpointCommand: ParsableCommand {
   }
 
   struct Status: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Print the status of endpoints.")
+    static let configuration = CommandConfiguration(
+      commandName: "status", abstract: "Print the status of endpoints.")
     @OptionGroup var selection: Selection
 
     func run() async throws {

@@ -23,7 +23,8 @@ struct LeaseCommand: ParsableCommand {
   }
 
   struct Grant: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Create a lease.")
+    static let configuration = CommandConfiguration(
+      commandName: "grant", abstract: "Create a lease.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The time to live in seconds.") var arguments: [String] = []
 
@@ -55,7 +56,8 @@ struct LeaseCommand: ParsableCommand {
   }
 
   struct Revoke: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Revoke a lease.")
+    static let configuration = CommandConfiguration(
+      commandName: "revoke", abstract: "Revoke a lease.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The lease's id.") var arguments: [String] = []
 
@@ -122,7 +124,8 @@ struct LeaseCommand: ParsableCommand {
   }
 
   struct List: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List all active leases.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List all active leases.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 
@@ -144,7 +147,8 @@ struct LeaseCommand: ParsableCommand {
   }
 
   struct KeepAlive: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Keep a lease alive (renew).")
+    static let configuration = CommandConfiguration(
+      commandName: "keep-alive", abstract: "Keep a lease alive (renew).")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The lease's id.") var arguments: [String] = []
     @Flag(help: "Resets the keep-alive time to its original value and exits.") var once = false

@@ -22,7 +22,8 @@ struct AlarmCommand: ParsableCommand {
     commandName: "alarm", abstract: "Alarms.", subcommands: [List.self, Disarm.self])
 
   struct List: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List all alarms.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List all alarms.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 
@@ -39,7 +40,8 @@ struct AlarmCommand: ParsableCommand {
   }
 
   struct Disarm: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Disarm all alarms.")
+    static let configuration = CommandConfiguration(
+      commandName: "disarm", abstract: "Disarm all alarms.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 

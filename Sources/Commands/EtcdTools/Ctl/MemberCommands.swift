@@ -50,7 +50,8 @@ struct MemberCommand: ParsableCommand {
   }
 
   struct Add: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Add a member to the cluster.")
+    static let configuration = CommandConfiguration(
+      commandName: "add", abstract: "Add a member to the cluster.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The member's name.") var arguments: [String] = []
     @Option(help: "Comma separated peer URLs for the new member.") var peerUrls = ""
@@ -98,7 +99,8 @@ struct MemberCommand: ParsableCommand {
   }
 
   struct Remove: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Remove a member from the cluster.")
+    static let configuration = CommandConfiguration(
+      commandName: "remove", abstract: "Remove a member from the cluster.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The member's id.") var arguments: [String] = []
 
@@ -119,7 +121,8 @@ struct MemberCommand: ParsableCommand {
   }
 
   struct Update: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Change a member's peer URLs.")
+    static let configuration = CommandConfiguration(
+      commandName: "update", abstract: "Change a member's peer URLs.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The member's id.") var arguments: [String] = []
     @Option(help: "Comma separated peer URLs for the updated member.") var peerUrls = ""
@@ -146,7 +149,8 @@ struct MemberCommand: ParsableCommand {
   }
 
   struct Promote: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Make a learner a voter.")
+    static let configuration = CommandConfiguration(
+      commandName: "promote", abstract: "Make a learner a voter.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The member's id.") var arguments: [String] = []
 
@@ -167,7 +171,8 @@ struct MemberCommand: ParsableCommand {
   }
 
   struct List: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List all members of the cluster.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List all members of the cluster.")
     @OptionGroup var options: CtlOptions
     @Option(help: "Linearizable(l) or Serializable(s).") var consistency = "l"
     @Argument(help: .hidden) var arguments: [String] = []

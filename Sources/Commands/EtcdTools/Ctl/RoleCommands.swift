@@ -76,7 +76,8 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct Add: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Add a new role.")
+    static let configuration = CommandConfiguration(
+      commandName: "add", abstract: "Add a new role.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The role's name.") var arguments: [String] = []
 
@@ -95,7 +96,8 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct Delete: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Delete a role.")
+    static let configuration = CommandConfiguration(
+      commandName: "delete", abstract: "Delete a role.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The role's name.") var arguments: [String] = []
 
@@ -114,7 +116,8 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct Get: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Get a role's permissions.")
+    static let configuration = CommandConfiguration(
+      commandName: "get", abstract: "Get a role's permissions.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The role's name.") var arguments: [String] = []
 
@@ -127,7 +130,8 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct List: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List all roles.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List all roles.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 
@@ -174,7 +178,8 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct GrantPermission: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Grant a role access to keys.")
+    static let configuration = CommandConfiguration(
+      commandName: "grant-permission", abstract: "Grant a role access to keys.")
     @OptionGroup var options: CtlOptions
     @OptionGroup var range: Range
     @Argument(help: "The role, the permission (read, write or readwrite), the key, and the range end.")
@@ -209,7 +214,8 @@ struct RoleCommand: ParsableCommand {
   }
 
   struct RevokePermission: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Revoke a role's access to keys.")
+    static let configuration = CommandConfiguration(
+      commandName: "revoke-permission", abstract: "Revoke a role's access to keys.")
     @OptionGroup var options: CtlOptions
     @OptionGroup var range: Range
     @Argument(help: "The role, the key, and where the range ends.") var arguments: [String] = []

@@ -15,7 +15,7 @@ struct SnapshotCommand: ParsableCommand {
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Store a snapshot of an endpoint's state in a file.")
+      commandName: "save", abstract: "Store a snapshot of an endpoint's state in a file.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The file.") var arguments: [String] = []
 
@@ -41,7 +41,7 @@ struct SnapshotCommand: ParsableCommand {
 
   struct Status: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Deprecated: 'martlet util snapshot status'.", shouldDisplay: false)
+      commandName: "status", abstract: "Deprecated: 'martlet util snapshot status'.", shouldDisplay: false)
     @OptionGroup var options: CtlOptions
     @Argument(help: "The snapshot file.") var file: String
 
@@ -53,7 +53,7 @@ struct SnapshotCommand: ParsableCommand {
 
   struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Deprecated: 'martlet util snapshot restore'.", shouldDisplay: false)
+      commandName: "restore", abstract: "Deprecated: 'martlet util snapshot restore'.", shouldDisplay: false)
     @OptionGroup var options: CtlOptions
     @OptionGroup var restore: SnapshotTool.Restore
 

@@ -32,7 +32,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct Add: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Add a new user.")
+    static let configuration = CommandConfiguration(
+      commandName: "add", abstract: "Add a new user.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "NAME or NAME:PASSWORD.") var arguments: [String] = []
     @Flag(inversion: .prefixedNo, help: "Read the password from the terminal, not standard input.")
@@ -72,7 +73,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct Delete: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Delete a user.")
+    static let configuration = CommandConfiguration(
+      commandName: "delete", abstract: "Delete a user.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The user's name.") var arguments: [String] = []
 
@@ -91,7 +93,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct Get: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Get a user's roles.")
+    static let configuration = CommandConfiguration(
+      commandName: "get", abstract: "Get a user's roles.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The user's name.") var arguments: [String] = []
     @Flag(help: "Show permissions of roles granted to the user.") var detail = false
@@ -126,7 +129,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct List: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "List all users.")
+    static let configuration = CommandConfiguration(
+      commandName: "list", abstract: "List all users.")
     @OptionGroup var options: CtlOptions
     @Argument(help: .hidden) var arguments: [String] = []
 
@@ -152,7 +156,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct Passwd: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Change a user's password.")
+    static let configuration = CommandConfiguration(
+      commandName: "passwd", abstract: "Change a user's password.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The user's name.") var arguments: [String] = []
     @Flag(inversion: .prefixedNo, help: "Read the password from the terminal, not standard input.")
@@ -177,7 +182,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct GrantRole: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Grant a role to a user.")
+    static let configuration = CommandConfiguration(
+      commandName: "grant-role", abstract: "Grant a role to a user.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The user name and the role name.") var arguments: [String] = []
 
@@ -202,7 +208,8 @@ struct UserCommand: ParsableCommand {
   }
 
   struct RevokeRole: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Revoke a role from a user.")
+    static let configuration = CommandConfiguration(
+      commandName: "revoke-role", abstract: "Revoke a role from a user.")
     @OptionGroup var options: CtlOptions
     @Argument(help: "The user name and the role name.") var arguments: [String] = []
 

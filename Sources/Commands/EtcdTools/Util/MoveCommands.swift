@@ -23,7 +23,8 @@ struct MoveCommands: ParsableCommand {
   }
 
   struct Status: ParsableCommand {
-    static let configuration = CommandConfiguration(abstract: "Print how far the member is behind etcd.")
+    static let configuration = CommandConfiguration(
+      commandName: "status", abstract: "Print how far the member is behind etcd.")
 
     @OptionGroup var member: Member
 
@@ -66,6 +67,7 @@ struct MoveCommands: ParsableCommand {
 
   struct Check: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "check",
       abstract: "Compare the member's flags and certificates with those of the etcd on this machine.")
 
     @OptionGroup var member: Member
@@ -85,6 +87,7 @@ struct MoveCommands: ParsableCommand {
 
   struct Retire: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "retire",
       abstract: "Keep a stopped etcd from starting again, if the cut-over failed to do so. Deletes nothing.")
 
     @Option(help: "The data directory of the etcd that Martlet has replaced.")

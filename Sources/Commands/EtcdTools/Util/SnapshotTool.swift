@@ -26,7 +26,7 @@ struct SnapshotTool: ParsableCommand {
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Get a snapshot from a running member, and with --s3 upload it.")
+      commandName: "save", abstract: "Get a snapshot from a running member, and with --s3 upload it.")
 
     @OptionGroup var save: SnapshotCommand.Save
 
@@ -41,7 +41,7 @@ struct SnapshotTool: ParsableCommand {
 
   struct List: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-      abstract: "List the snapshots in a bucket, oldest first.", aliases: ["ls"])
+      commandName: "list", abstract: "List the snapshots in a bucket, oldest first.", aliases: ["ls"])
 
     @Option(name: [.short, .long], help: "table or json.")
     var writeOut: String = "table"
@@ -53,7 +53,7 @@ struct SnapshotTool: ParsableCommand {
 
   struct Status: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Verify a snapshot and print its hash, revision, keys and size.",
+      commandName: "status", abstract: "Verify a snapshot and print its hash, revision, keys and size.",
       discussion: """
         As in etcdutl, the keys include old versions and metadata. A copy of an etcd member's member/snap/db is \
         accepted, too.
@@ -112,7 +112,7 @@ struct SnapshotTool: ParsableCommand {
 
   struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Create the data directory of a new cluster's member from a snapshot.",
+      commandName: "restore", abstract: "Create the data directory of a new cluster's member from a snapshot.",
       discussion: """
         Every member of the new cluster is restored from the same file, each with its own name and peer URL and all \
         with the same --initial-cluster. By default the revision is increased, and all earlier ones are compacted: \

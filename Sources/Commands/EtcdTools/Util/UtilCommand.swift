@@ -18,6 +18,7 @@ public struct UtilCommand: ParsableCommand {
   /// For scripts that call etcdutl's after a compaction.
   struct Defrag: ParsableCommand {
     static let configuration = CommandConfiguration(
+      commandName: "defrag",
       abstract: "Does nothing: Martlet's data needs no defragmentation. For etcdutl compatibility.")
 
     @Option(help: "The member's data directory.")
