@@ -68,8 +68,7 @@ let optimizedInDebug: [SwiftSetting] =
   isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
 // Optimizing takes most of a build's time. Tests and code that seldom runs are not optimized, and code that mostly
-// waits for the kernel is optimized for size. The second flag of `unoptimized` saves a process that would
-// check the module's declarations once more.
+// waits for the kernel is optimized for size. The second flag saves a process that would check each declaration again.
 let unoptimized: [SwiftSetting] = inRelease("-Onone", "-no-emit-module-separately-wmo")
 let optimizedForSize: [SwiftSetting] = inRelease("-Osize")
 
@@ -205,10 +204,15 @@ folder("Sources/Orchestrator/ControlPlane") {
     .uses("Compression Prometheus IngressRules EtcdWire SPDY EventLoops CLZ4 TextFiles KubeKinds Linux ZoneInfo CEL")
     .uses("KubeClient X509 SwiftASN1 Crypto _CryptoExtras NIOCore NIOPosix NIOHTTP1 NIOSSL NIOTLS Logging CommonKinds")
     .uses("KubeDiscovery KubeSchema")
+  // The linker keeps the first copy of each helper that the compiler generates, such as the one that copies a `Value`,
+  // and takes modules in alphabetical order. So the first module must be an optimized one.
+  library("APICensus", strict + noExclusivityChecks + staysOnExecutor)
+    .uses("HostEnvironment KubeAPI KubeKinds KubeSchema RequestHandlers")
   library("APIServer", strict + unoptimized + staysOnExecutor)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Prometheus CWebPage EtcdWire Scheduler EventLoops TextFiles KubeKinds Linux Reachability KubeClient X509")
     .uses("SwiftASN1 Crypto _CryptoExtras NIOPosix Logging CommonKinds KubeDiscovery KubeSchema RequestHandlers")
+    .uses("APICensus")
   library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
     .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema")
@@ -350,7 +354,7 @@ folder("Tests/Orchestrator") {
   tests("APIServerTests", data: ["Integration/Golden", "Integration/ControlPlane/Golden"])
     .uses("HostEnvironment Primitives KubeAPI APIServer EtcdTransport HTTP1Client HTTPServer ClusterSettings")
     .uses("ClusterPlan Machines KubeClient Controllers Manifests Prometheus Scheduler TestKit PKI KubeKinds Crypto")
-    .uses("NIOHTTP1 NIOPosix Logging NIOCore KubeSchema RequestHandlers")
+    .uses("NIOHTTP1 NIOPosix Logging NIOCore KubeSchema RequestHandlers APICensus")
   tests("ControllersTests", data: ["Golden"])
     .uses("HostEnvironment KubeAPI KubeClient PKI Controllers IngressRules TestKit KubeKinds Primitives ZoneInfo")
     .uses("Logging NIOCore KubeSchema")

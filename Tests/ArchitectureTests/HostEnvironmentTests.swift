@@ -24,8 +24,8 @@ import Testing
   }
 
   @Test(arguments: [
-    "KubeClient", "Controllers", "Scheduler", "NodeAgent", "RequestHandlers", "APIServer", "VolumeMounts",
-    "ServiceProxy",
+    "KubeClient", "Controllers", "Scheduler", "NodeAgent", "RequestHandlers", "APICensus", "APIServer",
+    "VolumeMounts", "ServiceProxy",
   ])
   func noDirectClockSleepOrRandomNumber(target: String) throws {
     for (name, text) in try #require(Manifest.ours.targets[target]).files() where !Self.sockets.contains(name) {

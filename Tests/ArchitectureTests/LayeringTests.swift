@@ -111,6 +111,11 @@ import Testing
     #expect(Self.closure(of: target).intersection(["KubeAPI", "KubeSchema", "CEL"]) == needed)
   }
 
+  /// `Package.swift` says why, at `APICensus`.
+  @Test func theModuleThatIsLinkedFirstIsOptimized() {
+    #expect(Self.closure(of: "martlet").min() == "APICensus")
+  }
+
   @Test func theStoresProgramBuildsNoOrchestrator() {
     let folders = Self.closure(of: "martlet-store").compactMap { Manifest.ours.targets[$0]?.folder }
     #expect(Set(folders) == ["System", "Shared", "Store", "Commands"])

@@ -1,3 +1,4 @@
+import APICensus
 import EtcdTransport
 import HTTPServer
 import KubeAPI

@@ -1,3 +1,4 @@
+import APICensus
 import Foundation
 import HTTP1Client
 import HTTPServer
@@ -258,13 +259,5 @@ struct PageEndpoints: Sendable {
         volumes: try list("persistentvolumes", by: user).objects,
         classes: try list("storageclasses.storage.k8s.io", by: user).objects,
         version: reader.scheme().version, list: { try await self.list($0, by: user).objects }))
-  }
-}
-
-extension String {
-  /// By bytes: `contains` takes characters, which is too slow for 50,000 names at each keystroke.
-  func hasPart(_ part: String) -> Bool {
-    guard let first = part.utf8.first else { return true }
-    return utf8.indices.contains { utf8[$0] == first && utf8[$0...].starts(with: part.utf8) }
   }
 }

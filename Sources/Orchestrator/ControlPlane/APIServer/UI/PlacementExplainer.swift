@@ -1,3 +1,4 @@
+import APICensus
 import KubeAPI
 import KubeClient
 import RequestHandlers

@@ -9,17 +9,17 @@ import RequestHandlers
 /// The first query parses every object. Later queries compare the cache with the kept entries, and parse only the
 /// changed objects. A minute after the last query all entries are dropped, so an unused UI costs neither CPU nor
 /// memory.
-actor ClusterCensus {
-  enum Limits {
+package actor ClusterCensus {
+  package enum Limits {
     static let idle: Duration = .seconds(60)
     /// Objects parsed before yielding the thread to other requests.
-    static let objectsPerTurn = 256
+    package static let objectsPerTurn = 256
     static let nodesPerPage = 200
     static let namespaces = 12
     static let failingPods = 8
   }
 
-  struct NodeQuery: Sendable {
+  package struct NodeQuery: Sendable {
     var offset: Int
     var limit: Int
     /// A substring of the node names to match, or the whole name with `isExact`.
@@ -30,6 +30,13 @@ actor ClusterCensus {
     var countsPods: Bool
     /// A column of the page, with `-` before it for descending order. Resources sort by their requested share.
     var sort: String
+
+    package init(
+      offset: Int, limit: Int, name: String, isExact: Bool, isOnlyTrouble: Bool, countsPods: Bool, sort: String
+    ) {
+      (self.offset, self.limit, self.name, self.sort) = (offset, limit, name, sort)
+      (self.isExact, self.isOnlyTrouble, self.countsPods) = (isExact, isOnlyTrouble, countsPods)
+    }
   }
 
   /// In the order of their keys, as the cache has them.
@@ -42,10 +49,10 @@ actor ClusterCensus {
   private var update: Task<Void, Never>?
   private var dropping: Task<Void, any Error>?
 
-  init(cache: WatchCache) { self.cache = cache }
+  package init(cache: WatchCache) { self.cache = cache }
 
   /// - Parameter namespace: empty for all.
-  func pods(in namespace: String) async -> Value {
+  package func pods(in namespace: String) async -> Value {
     await refresh()
     let none = PodEntry.State.allCases.map { _ in 0 }
     var total = none
@@ -71,7 +78,7 @@ actor ClusterCensus {
     ]
   }
 
-  func nodes(_ query: NodeQuery) async -> Value {
+  package func nodes(_ query: NodeQuery) async -> Value {
     await refresh()
     var requested: [String: Room] = [:]
     if query.countsPods { for (_, pod) in pods { requested[pod.node, default: Room()].add(pod.requests) } }
@@ -155,7 +162,15 @@ actor ClusterCensus {
 
 extension StoredObject {
   /// Half the work of `value`, and half the memory.
-  var valueWithoutManagers: Value {
+  package var valueWithoutManagers: Value {
     json.withUnsafeBytes { try? Value(json: $0, withoutManagers: .whole) } ?? .null
+  }
+}
+
+extension String {
+  /// By bytes: `contains` takes characters, which is too slow for 50,000 names at each keystroke.
+  package func hasPart(_ part: String) -> Bool {
+    guard let first = part.utf8.first else { return true }
+    return utf8.indices.contains { utf8[$0] == first && utf8[$0...].starts(with: part.utf8) }
   }
 }
