@@ -167,7 +167,7 @@ folder("Sources/Orchestrator/API") {
   library("KubeAPI", strict + inlinable).uses("Primitives Cron")
   library("KubeCEL", strict + noExclusivityChecks).uses("CEL KubeAPI Patterns Primitives")
   library("KubeSchema", strict + inlinable).uses("CEL KubeAPI KubeCEL Patterns Primitives")
-  library("KubeDiscovery", strict + unoptimized).uses("KubeAPI KubeSchema")
+  library("KubeDiscovery", strict + optimizedForSize).uses("KubeAPI KubeSchema")
   library("CommonKinds", strict + inlinable).uses("KubeAPI KubeCEL KubeSchema Primitives")
   library("KubeKinds", strict + unoptimized)
     .uses("CEL KubeAPI Primitives Patterns CommonKinds KubeDiscovery KubeSchema")

@@ -148,14 +148,11 @@ build_targets() (
   swift build --disable-build-manifest-caching "${@:2}" 2>&1 | sed -u '/is not used by any target$/d'
 )
 
-# announce_build PRODUCT... : says how long the release build of these will take.
 announce_build() {
-  local minutes=50
   if [ -e ".build/release/$1" ] || [ -e .build/release/martlet ]; then
     say "building $* incrementally"
   else
-    [ "$*" != martlet-store ] || minutes=26
-    say "building $*: a first build takes up to $((minutes / $(nproc) + 1)) minutes on $(nproc) cores"
+    say "building $*; README.md says how long a first build takes"
   fi
 }
 
@@ -186,7 +183,7 @@ build_release() {
 # build_release_tests [TARGET...] : adds these tests and programs to the release build, or all of them.
 build_release_tests() {
   precompile_headers
-  [ -e .build/release/martlet ] || [[ $# -gt 0 && " $* " != *" martlet "* ]] || announce_build martlet
+  announce_build "the tests and their programs"
   build_targets "$*" -c release --build-tests
   if [ $# -eq 0 ]; then stamp_programs martlet martlet-store; else stamp_programs "$@"; fi
 }
