@@ -40,7 +40,7 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
     if let key = join?.certificateKey { arguments += [JoinCredential.certificateKey.flag, key] }
   }
 
-  /// Takes the secrets out of the stored command, if that runs `directory`. For a machine that has joined.
+  /// Removes the join secrets from the service's stored command after a join, if that command uses `directory`.
   static func forgetJoinCredentials(of directory: String) throws {
     guard let stored = try? load(), stored.runs(directory) else { return }
     var settings = stored

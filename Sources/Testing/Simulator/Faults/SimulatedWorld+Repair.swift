@@ -10,7 +10,7 @@ extension SimulatedWorld {
     DamagedFiles(data: "/data", log: "/data/wal", fileSystem: members[position].disk)
   }
 
-  /// Asks some peer for a barrier. The next start asks again.
+  /// Stops a damaged member, which asks a random peer to commit a barrier entry. Its next start repeats the request.
   mutating func askForRepair(_ position: Int) throws {
     members[position].disk.killProcess()
     schedule.add(.restart(member: position), at: delay(500_000_000, 3_000_000_000))
