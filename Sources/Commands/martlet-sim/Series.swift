@@ -40,7 +40,7 @@ struct Series {
       \(total.faults) faults (\(rounded(Double(total.faults) / seconds)) a second): \(total.crashes) crashes, \
       \(total.pauses) pauses, \(total.partitions) partitions, \(total.diskFaults) disk faults, \
       \(total.membersLost) members lost, \(total.repairs) repaired, \(total.damagedFiles) files replaced, \
-      \(total.transfers) transfers
+      \(total.doubtfulTails) tails dropped, \(total.transfers) transfers
       \(total.leaders) elections won, \(total.truncations) truncations, \(total.snapshots) snapshots, \
       \(total.snapshotsInstalled) installed, \(total.membershipChanges) membership changes, \
       \(total.compactions) compactions, \(total.watchEvents) events on \(total.watchStreams) broken streams

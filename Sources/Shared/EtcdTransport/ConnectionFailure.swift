@@ -1,4 +1,6 @@
+import Glibc
 import NIOCore
+import NIOPosix
 import NIOSSL
 
 /// Describes a failed connection attempt for the person who configured the client.
@@ -8,6 +10,10 @@ enum ConnectionFailure {
     switch error {
     case NIOSSLError.handshakeFailed(let error): reasons = words(error)
     case let error as BoringSSLError: reasons = words(error)
+    case let error as NIOConnectionError:
+      return error.connectionErrors.last.map { text($0.error) } ?? "the host name has no address"
+    case let error as IOError: return String(cString: strerror(error.errnoCode)).lowercased()
+    case ChannelError.connectTimeout: return "connection timed out"
     default: return "\(error)"
     }
     return reasons.isEmpty ? "TLS: \(error)" : "TLS: " + reasons.joined(separator: ", ")

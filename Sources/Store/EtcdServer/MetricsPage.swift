@@ -45,7 +45,9 @@ enum MetricsPage {
     page.gauge(
       "martlet_disk_full", "Whether writes are refused because the disk is full.",
       status.isDiskFull ? 1 : 0)
-    page.gauge("martlet_repairing", "Whether the member is getting lost data back.", status.isRepairing ? 1 : 0)
+    page.gauge(
+      "martlet_repairing", "Whether the member is getting lost data back.",
+      status.isRepairing || status.hasDoubtfulTail ? 1 : 0)
     page.counter("martlet_scrubs_total", "Completed scrubs of the log and the snapshot.", status.counters.scrubs)
     page.counter(
       "martlet_damaged_files_total", "Times that the running member found a damaged file.", status.counters.damagedFiles

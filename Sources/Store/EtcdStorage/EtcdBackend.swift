@@ -110,6 +110,8 @@ public struct EtcdBackend {
     /// Entries of all buckets.
     public var totalKeys = 0
     public var databaseBytes: UInt64 = 0
+    /// The storage version, which etcd records from 3.6 on; empty in the format of 3.5, which Martlet writes.
+    public var version: String = ""
   }
 
   /// Reads every entry. O(database).
@@ -126,6 +128,9 @@ public struct EtcdBackend {
         status.hash = CRC32C.checksum(entry.key, seed: status.hash)
         status.hash = CRC32C.checksum(entry.value, seed: status.hash)
         status.totalKeys += 1
+        if bucket.key.elementsEqual("meta".utf8), entry.key.elementsEqual("storageVersion".utf8) {
+          status.version = String(decoding: entry.value, as: UTF8.self)
+        }
         if holdsRecords { status.revision = try RecordKey(of: entry).main }
       }
     }

@@ -201,7 +201,10 @@ enum Limits {
   static let greetingTimeout = TimeAmount.seconds(30)
   /// Time to connect.
   static let connectTimeout = TimeAmount.seconds(2)
-  /// The time to be accepted begins as `connectTimeout`, and doubles up to this while handshakes fail.
+  /// The time to be accepted after a start. It is short because members start together, and a proxy in front of one
+  /// that isn't listening yet may accept and stay silent. After a lost connection the time is `connectTimeout`.
+  static let firstHandshake: TimeAmount = .milliseconds(500)
+  /// The time to be accepted doubles up to this while handshakes fail.
   static let longestHandshake: TimeAmount = .seconds(8)
   /// How long sent bytes may go unacknowledged before another connection is tried; etcd's time.
   static let unacknowledged = TimeAmount.seconds(5)

@@ -19,13 +19,30 @@ public enum PeerInquiry {
         continue
       }
       do {
-        return try await ask(address, security, within: isOptional ? Limits.connectTimeout : Limits.longestHandshake)
+        if let answer = try await ask(
+          address, security, within: isOptional ? Limits.connectTimeout : Limits.longestHandshake)
+        {
+          return answer
+        }
+        reasons.append("\(url): \(await diagnose(address, security) ?? "no answer")")
       } catch {
         reasons.append("\(url): \(error)")
       }
     }
     throw PeerNetworkError(
       "could not get the member list from any peer (\(reasons.joined(separator: "; ")))")
+  }
+
+  /// Asks the members at all `urls` at once, and returns the member lists of those that answer in time.
+  public static func askAll(
+    _ urls: [String], security: PeerNetwork.Security?, timeout: Duration
+  ) async -> [ClusterRoster] {
+    await withTaskGroup(of: ClusterRoster?.self) { group in
+      for address in urls.compactMap(PeerAddress.init) {
+        group.addTask { try? await ask(address, security, within: .init(timeout))?.roster }
+      }
+      return await group.reduce(into: []) { lists, list in if let list { lists.append(list) } }
+    }
   }
 
   /// Asks a member to commit a barrier for a repair: see `ClusterPosition`.
@@ -61,6 +78,8 @@ public enum PeerInquiry {
     if String(decoding: bytes, as: UTF8.self).firstRange(of: #""OK":true"#) != nil {
       return "this is an etcd member, which can't be in one cluster with Martlet; see 'martlet util import'"
     }
+    // A member answers HTTP too, and may have started since the hello.
+    guard (try? await ask(address, security, within: Limits.connectTimeout)) == nil else { return nil }
     return "the URL answers HTTP, not the peer protocol; use a TCP proxy, not an HTTP proxy"
   }
 
@@ -88,15 +107,15 @@ public enum PeerInquiry {
     return try await promise.futureResult.get()
   }
 
+  /// Nil if the address accepts the connection, but doesn't answer as a member does.
   private static func ask(
     _ address: PeerAddress, _ security: PeerNetwork.Security?, within timeout: TimeAmount
-  ) async throws -> (cluster: UInt64, roster: ClusterRoster) {
+  ) async throws -> (cluster: UInt64, roster: ClusterRoster)? {
     var hello = ByteBuffer()
     PeerHello.inquiry.write(into: &hello)
     let answer = try await exchange(hello, with: address, security, within: timeout)
-    guard answer.first == 0 else {
-      throw PeerNetworkError(await diagnose(address, security) ?? (answer.isEmpty ? "no answer" : "refused"))
-    }
+    if answer.isEmpty || answer.starts(with: "HTTP/".utf8) { return nil }
+    guard answer.first == 0 else { throw PeerNetworkError("refused") }
     let bytes = Array(answer.dropFirst())
     return try bytes.withUnsafeBytes { bytes in
       var reader = ByteReader(bytes)

@@ -33,7 +33,7 @@ final class PeerLink: @unchecked Sendable {
   private var state = State.idle
   private var retryDelay = Limits.shortestRetry
   /// A distant or starved member needs longer, and would be cut off each time.
-  private var handshakeTimeout: TimeAmount = Limits.connectTimeout
+  private var handshakeTimeout: TimeAmount = Limits.firstHandshake
   private var buffer = ByteBuffer()
   private var scratch: [UInt8] = []
   /// Bytes handed to the channel that it has not written yet.

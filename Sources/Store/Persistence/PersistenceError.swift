@@ -47,6 +47,9 @@ public struct PersistenceError: CausedError, Sendable, CustomStringConvertible {
   public var cause: (any Error)?
   /// With `io`: the disk can't read these bytes any more.
   var isBadSector: Bool = false
+  /// Whether only the log's end is lost. Without its high-water mark, the log would open with the entries that are
+  /// left.
+  public internal(set) var isLostTail: Bool = false
 
   /// Whether data is lost that another copy could replace.
   public var isDamage: Bool { code == .corrupt || code == .gap || isBadSector }

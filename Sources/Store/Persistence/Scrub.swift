@@ -17,6 +17,10 @@ public struct Scrub: Sendable {
   private var offset: UInt64 = 0
   /// The checksum of the last verified batch, or of the snapshot's bytes so far.
   private var checksum: UInt32 = 0
+  /// The spare segments and the high-water mark, with their sizes. A restart needs nothing of their contents.
+  private let otherFiles: [(path: String, size: UInt64)]
+  /// The files among `otherFiles` that the last step found deleted or truncated.
+  public private(set) var lostFiles: [String] = []
 
   /// Nil while the first batch of a segment is being written.
   public init?(_ log: borrowing WriteAheadLog, snapshot: SnapshotFile) {
@@ -24,6 +28,8 @@ public struct Scrub: Sendable {
     segments = log.segments[...]
     end = log.appends.first?.offset ?? log.writeOffset
     self.snapshot = snapshot
+    let mark: [(String, UInt64)] = log.markFile.exists ? [(log.markFile.path, UInt64(HighWaterMark.size))] : []
+    otherFiles = log.spares.map { ($0.path, $0.capacity) } + mark
   }
 
   /// Nil at the end of the pass.
@@ -42,6 +48,9 @@ public struct Scrub: Sendable {
   /// - Throws: an error that describes the damage to `subject`. Ignore it if the file has been released since the pass
   ///   began.
   public mutating func step(bytes: Int, on fileSystem: any FileSystem) throws(PersistenceError) {
+    // Every step looks, because the log leaves a damaged segment for a spare at once.
+    lostFiles = []
+    for (path, size) in otherFiles where try fileSystem.size(path) ?? 0 < size { lostFiles.append(path) }
     if let segment = segments.first {
       try verify(segment, bytes, fileSystem)
     } else if let snapshot {
@@ -113,6 +122,13 @@ extension WriteAheadLog {
   /// Whether a segment is part of the log, and not known to be damaged.
   public func relies(onSegment generation: UInt64) -> Bool {
     generation >= segments[0].generation && generation > damagedGeneration
+  }
+
+  /// Stops counting on the spares and the high-water mark at these paths. Background work creates new ones.
+  public mutating func discard(lostFiles paths: [String]) {
+    removals += spares.map(\.path).filter(paths.contains)
+    spares.removeAll { paths.contains($0.path) }
+    if paths.contains(markFile.path) { markFile.exists = false }
   }
 
   /// Abandons a damaged segment and all earlier ones. They are removed once `lastAbandonedIndex` is released.

@@ -93,6 +93,10 @@ public struct StartState: Sendable {
   public var applied: LogIndex
   /// See ``RaftCore/isRepairing``.
   public var repairIndex: LogIndex = .zero
+  /// A term in which the entry at `repairIndex` was already committed. Without it, a repairing member never votes.
+  public var repairTerm: Term?
+  /// See ``RaftCore/doubtTerm``.
+  public var doubtTerm: Term?
 
   public init(
     hardState: HardState = HardState(), snapshot: SnapshotMetadata = .empty, entries: [Entry] = [],

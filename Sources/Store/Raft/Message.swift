@@ -5,7 +5,7 @@ public import Primitives
 public struct Message: Sendable, Equatable {
   public var from: NodeID
   public var to: NodeID
-  /// The sender's current term, in every kind.
+  /// The sender's current term; in a pre-vote request, the term on its disk.
   public var term: Term
   public var body: Body
 

@@ -6,6 +6,7 @@ extension RaftCore {
   /// Time has advanced by one tick.
   public mutating func tick() {
     ticks &+= 1
+    if doubt != nil, doubtTerm == nil { doubt = nil }
     if role == .leader {
       tickAsLeader()
       return
@@ -19,6 +20,7 @@ extension RaftCore {
       startPreVote()
     } else {
       becomeFollower(term: term, leader: nil)
+      sendReports()
     }
   }
 
@@ -74,7 +76,7 @@ extension RaftCore {
     startPreVote()
   }
 
-  /// Whether this member may lead: it votes, and its disk answers.
+  /// Whether this member may lead: it votes, its log lacks nothing that it has acknowledged, and its disk answers.
   ///
   /// A member that the newest membership leaves out may lead too (without a vote of its own) until it
   /// knows that membership to be committed: the entry may be on its disk only, and the others, who still
@@ -85,7 +87,7 @@ extension RaftCore {
       votes = record.membership.isVoter(id)
       if record.index <= commit { break }
     }
-    guard votes, !isRepairing else { return false }
+    guard votes, !isRepairing, coversLostEntries(LogEnd(term: log.lastTerm, index: log.lastIndex)) else { return false }
     guard let started = persistence.oldestWriteStart else { return true }
     return ticks &- started < UInt64(settings.diskStallTicks)
   }
@@ -103,7 +105,15 @@ extension RaftCore {
       startElection(isTransfer: false)
       return
     }
-    requestVotes(candidacy: term.next) { .preVoteRequest($0) }
+    for position in peers.indices where peers[position].isVoter || peers[position].isOutgoingVoter {
+      sendPreVoteRequest(to: peers[position].id)
+    }
+  }
+
+  /// A member with a doubtful tail relies on the request's term, so a crash must not take that term back.
+  mutating func sendPreVoteRequest(to voter: NodeID) {
+    pending.messages.append(
+      Message(from: id, to: voter, term: persistence.durableTerm, body: .preVoteRequest(ownCandidacy(term.next))))
   }
 
   /// Begins a new term as its candidate. The requests leave when the own vote is durable.
@@ -128,7 +138,7 @@ extension RaftCore {
         becomeLeader()
         return
       }
-      requestVotes(candidacy: term) { .voteRequest($0) }
+      requestVotes()
     }
     if let candidate = owedVote {
       owedVote = nil
@@ -140,13 +150,11 @@ extension RaftCore {
     persistence.durableTerm == term && persistence.durableVote == vote
   }
 
-  private mutating func requestVotes(
-    candidacy: Term, _ body: (Message.VoteRequest) -> Message.Body
-  ) {
-    let request = ownCandidacy(candidacy)
+  private mutating func requestVotes() {
+    let request = ownCandidacy(term)
     for position in peers.indices
     where peers[position].isVoter || peers[position].isOutgoingVoter {
-      send(to: peers[position].id, body(request))
+      send(to: peers[position].id, .voteRequest(request))
     }
   }
 
@@ -197,7 +205,7 @@ extension RaftCore {
     case .preCandidate:
       // If the voter's earlier refusal still counted, this member could give up just as the others yield to it.
       if peers[position].vote == false { peers[position].vote = nil }
-      send(to: candidate, .preVoteRequest(ownCandidacy(term.next)))
+      sendPreVoteRequest(to: candidate)
     case .candidate, .leader: break
     }
   }
@@ -250,7 +258,8 @@ extension RaftCore {
 
   /// Whether the candidate's log holds all that may be committed in this member's.
   private func isUpToDate(_ request: Message.VoteRequest) -> Bool {
-    !isRepairing && (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
+    coversLostEntries(LogEnd(term: request.lastTerm, index: request.lastIndex))
+      && (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
   }
 
   /// Enough for the votes of the term to come in.

@@ -10,6 +10,7 @@ extension RaftCore {
     switch message.body {
     case .preVoteRequest(let request):
       // Changes no term: the point of a pre-vote is that it disturbs nobody.
+      noteReport(request, from: from, in: message.term)
       handlePreVoteRequest(request, from: from)
       return
     case .preVoteResponse(let response) where message.term <= term:
@@ -56,7 +57,9 @@ extension RaftCore {
     case .heartbeatResponse(let round):
       guard let position = hearFollower(from) else { return }
       handleHeartbeatResponse(round: round, at: position)
-    case .voteRequest(let request): handleVoteRequest(request, from: from)
+    case .voteRequest(let request):
+      noteReport(request, from: from, in: term)
+      handleVoteRequest(request, from: from)
     case .voteResponse(let response): handleVoteResponse(response, from: from)
     case .preVoteRequest(let request): handlePreVoteRequest(request, from: from)
     case .preVoteResponse(let response): handlePreVoteResponse(response, from: from)

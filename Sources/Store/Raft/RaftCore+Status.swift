@@ -11,9 +11,6 @@ extension RaftCore {
   public var persistedIndex: LogIndex { persistence.persistedIndex }
   /// The term of the entry at `index`, if the log still knows it.
   public func term(at index: LogIndex) -> Term? { log.term(at: index) }
-  /// Whether this member has yet to get back entries that it lost. Meanwhile it neither votes nor campaigns. They are
-  /// committed, so its acknowledgements of them count for no commit.
-  @inline(__always) public var isRepairing: Bool { persistence.persistedIndex < repairIndex }
   /// The voter that leadership is being handed to.
   public var leadershipTransferTarget: NodeID? { transferTarget }
 

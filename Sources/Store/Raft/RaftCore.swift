@@ -82,6 +82,11 @@ public struct RaftCore: Sendable {
   var persistence: PersistenceTracker
   /// The member has lost its log, and may have acknowledged entries through here. Zero for any other member.
   let repairIndex: LogIndex
+  let repairTerm: Term?
+  /// Set from a start with a doubtful tail until the first tick after it is settled.
+  var doubt: TailDoubt?
+  /// The members that have asked for this member's vote while it could not campaign: see ``sendReports()``.
+  var owedReports: [NodeID] = []
 
   // MARK: Membership
 
@@ -176,7 +181,7 @@ public struct RaftCore: Sendable {
     self.random = random
     reads = ReadQueue(lastBatch: self.random.next())
     log = Log(start: start)
-    repairIndex = start.repairIndex
+    (repairIndex, repairTerm, doubt) = (start.repairIndex, start.repairTerm, start.doubtTerm.map(TailDoubt.init))
     term = max(start.hardState.term, log.lastTerm)
     vote = term == start.hardState.term ? start.hardState.vote : nil
     applied = max(start.applied, start.snapshot.index)

@@ -46,6 +46,16 @@ public struct MemberServer {
     }
   }
 
+  /// - Parameter hasPeers: whether the member settles the tail with other members.
+  private func warn(of tail: DroppedTail, hasPeers: Bool) {
+    let message: Logger.Message =
+      hasPeers
+      ? "dropped a torn or damaged last write of the log; settling it with the peers before voting. Kept: {kept}"
+      : "dropped a torn or damaged last write of the log; if it was damaged, acknowledged writes are lost. Kept: {kept}"
+    log.warning(
+      message, metadata: ["segment": "\(tail.path)", "offset": "\(tail.offset)", "kept": "\(tail.copy ?? "nothing")"])
+  }
+
   /// Recovers the member's data, and serves.
   ///
   /// - Parameters:
@@ -87,6 +97,9 @@ public struct MemberServer {
     guard !roster.removed.contains(identity.member) else {
       throw StartFailure(cause: ReplicaFailure.removed)
     }
+    if let warning = try StoreOrigin.checkOwner(identity.member, among: roster.members, configuration) {
+      log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
+    }
     log.info(
       recovered.isNew ? "starting a new member" : "starting from the data directory",
       metadata: [
@@ -99,6 +112,9 @@ public struct MemberServer {
       ])
     for rejected in recovered.rejected {
       log.error("a snapshot is unusable; using an older one", metadata: ["reason": "\(rejected)"])
+    }
+    if let tail = recovered.droppedTail {
+      warn(of: tail, hasPeers: recovered.hasDoubtfulTail && roster.members.count > 1)
     }
 
     let threads: ThreadPlan = configuration.threads
@@ -225,6 +241,10 @@ public struct MemberServer {
     {
       return .damaged
     }
+    if let failure, failure.isDivergence {
+      throw StartFailure("the member stopped: \(failure); \(await repair.setAside(contradicted: failure))")
+        .caused(by: failure)
+    }
     if let failure, !wasRemoved { throw StartFailure("the member stopped", cause: failure) }
     return wasRemoved ? .removed : .stopped
   }
@@ -261,7 +281,7 @@ public struct MemberServer {
   private static let foreignFounding: ReplicaFailure = ReplicaFailure(
     "most members of the cluster began with another state than this one. 'snapshot restore' creates a new "
       + "cluster: restore every member from the same file, with the same release. To replace this member alone, "
-      + "remove it with 'etcdctl member remove', empty its data directory and add it again")
+      + "remove it with 'etcdctl member remove', move its data directory aside and add it again")
 
   private func foundingMark(of member: NodeID) throws -> FoundingMark? {
     do {
@@ -276,7 +296,7 @@ public struct MemberServer {
       return try RecoveredReplica.open(
         directory: configuration.dataDirectory, logDirectory: configuration.logDirectory,
         identity: origin.identity,
-        founders: origin.members, isJoining: origin.isJoining,
+        founders: origin.members, isJoining: origin.isJoining, soleFounder: origin.soleFounder,
         fileSystem: configuration.operation.isSynced
           ? LinuxFileSystem() : UnsyncedFileSystem(base: LinuxFileSystem()),
         budget: configuration.memory.budget, valueFileSystem: LinuxFileSystem(),

@@ -11,6 +11,8 @@ struct StoreOrigin: Sendable {
   /// comes back.
   var members: [ClusterMember]
   var isJoining = false
+  /// This member as its founding snapshot lists it, if the cluster's ID shows that it had no fellow founders.
+  var soleFounder: ClusterMember?
 
   /// Finds out from the flags, the data directory and, for a newcomer, the running cluster.
   static func find(
@@ -19,7 +21,12 @@ struct StoreOrigin: Sendable {
     var configuration = given
     // The data says who a member is, as in etcd. The flags may name members that left or came since, or where it was then.
     if let owner = try owner(of: configuration) {
-      return StoreOrigin(identity: owner, members: StoreIdentity.members(of: configuration))
+      var origin: StoreOrigin = StoreOrigin(identity: owner, members: StoreIdentity.members(of: configuration))
+      if StoreIdentity.clusterID(members: [owner.member]) == owner.cluster {
+        origin.soleFounder = ClusterMember(
+          id: owner.member, name: "", peerURLs: configuration.ownPeerURLs.sorted(), clientURLs: [])
+      }
+      return origin
     }
     if let discovery = configuration.discovery {
       configuration.initialCluster = try discovery.cluster(
@@ -44,14 +51,36 @@ struct StoreOrigin: Sendable {
   private static func checkIsNew(
     _ own: NodeID, _ configuration: StoreConfiguration, _ security: PeerNetwork.Security?
   ) async throws {
-    for url in configuration.otherPeerURLs {
-      guard let (_, roster) = try? await PeerInquiry.ask([url], security: security, isOptional: true) else { continue }
+    // A proxy in front of a member that isn't listening yet may accept and stay silent, so the wait is as short as
+    // etcd's.
+    let timeout: Duration = max(configuration.replica.electionTimeout, .seconds(1))
+    for roster in await PeerInquiry.askAll(configuration.otherPeerURLs, security: security, timeout: timeout) {
       let known = roster.members.first { $0.id == own }
       guard roster.removed.contains(own) || known?.name.isEmpty == false else { continue }
       throw StartFailure(
         "member \(own) has already been bootstrapped, but the data directory \(configuration.dataDirectory) is "
           + "empty; remove the member and add it again")
     }
+  }
+
+  /// Refuses a data directory that belongs to another member of the same cluster. Two processes with one member ID
+  /// would vote twice.
+  ///
+  /// - Returns: a warning if the flags match another member's address, but not its name.
+  static func checkOwner(
+    _ owner: NodeID, among members: [ClusterMember], _ configuration: StoreConfiguration
+  ) throws -> String? {
+    let urls: Set<String> = Set(configuration.ownPeerURLs)
+    guard let own = members.first(where: { $0.id == owner }), urls.isDisjoint(with: own.peerURLs),
+      let other = members.first(where: { !urls.isDisjoint(with: $0.peerURLs) })
+    else { return nil }
+    let text: String =
+      "the data directory \(configuration.dataDirectory) belongs to member \(own.id) ('\(own.name)'), but the peer "
+      + "URLs are those of member \(other.id) ('\(other.name)')"
+    guard other.name == configuration.name else { return text }
+    throw StartFailure(
+      "\(text). A copy of another member's directory can't replace a member's own: give this member its own directory, "
+        + "or if that is lost, remove the member with 'etcdctl member remove' and add it again with a new directory")
   }
 
   private static func owner(of configuration: StoreConfiguration) throws -> ClusterIdentity? {

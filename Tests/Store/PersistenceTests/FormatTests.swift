@@ -34,6 +34,7 @@ import Testing
       case "dump":
         let segment = harness.segments[try #require(command.integer("segment"))]
         return hexDump(harness.disk.contents(of: segment) ?? [])
+      case "dump-mark": return hexDump(harness.disk.contents(of: LogHarness.markPath) ?? [])
       default:
         return "unknown command"
       }

@@ -21,29 +21,24 @@ import Testing
     return (harness, ends)
   }
 
-  @Test func damageBeforeTheLastBatchIsCorruptionAtEveryByte() throws {
+  @Test func damageIsCorruptionAtEveryByte() throws {
     let (harness, ends) = try Self.makeLog()
     try #require(ends.map(\.segment) == [0, 0, 1, 1, 2, 2])
     let expected = try harness.reopened().recovered.entries
     for (segment, path) in harness.segments.enumerated() {
       let lastEnd = ends.last { $0.segment == segment }?.end ?? 0
+      let sound = try #require(harness.disk.contents(of: path))
       // The batches' padding isn't covered; nobody reads it.
       for offset in 0..<1024 {
         for bit in [0, 5] as [UInt8] {
           harness.disk.flipBit(path, at: offset, bit: bit)
-          defer { harness.disk.flipBit(path, at: offset, bit: bit) }
-          let isInLastBatch = segment == 2 && offset >= ends[4].end && offset < lastEnd
+          defer { harness.disk.overwrite(path, with: sound) }
           do {
             let entries = try harness.reopened().recovered.entries
-            if isInLastBatch {
-              // The one case that can't be told from a torn write.
-              #expect(entries == expected || entries == [Entry](expected.dropLast()))
-            } else {
-              let isData = offset < lastEnd - 7
-              #expect(
-                entries == expected && (!isData || Self.isPadding(offset, ends, segment)),
-                "segment \(segment), byte \(offset), bit \(bit)")
-            }
+            let isData = offset < lastEnd - 7
+            #expect(
+              entries == expected && (!isData || Self.isPadding(offset, ends, segment)),
+              "segment \(segment), byte \(offset), bit \(bit)")
           } catch let error as PersistenceError {
             // Without an earlier segment the log begins too late.
             let isHeader = segment < 2 && offset < 128
@@ -86,6 +81,7 @@ import Testing
     for length in ends[4].end..<(ends[5].end - 7) {
       let torn = whole[..<length] + [UInt8](repeating: 0, count: whole.count - length)
       harness.disk.overwrite(path, with: [UInt8](torn))
+      harness.disk.overwrite(LogHarness.markPath, with: [])
       var again = try harness.reopened()
       #expect(again.recovered.entries == [Entry](expected.dropLast()))
       // The log goes on over the torn batch.
@@ -98,6 +94,7 @@ import Testing
   @Test func aTornFirstBatchOfASegmentLeavesTheSegmentUnused() throws {
     let (harness, _) = try Self.makeLog()
     var seventh = try harness.reopened()
+    let mark = try #require(seventh.disk.contents(of: LogHarness.markPath))
     try seventh.append(makeEntries(7, bytes: 350))
     let path = try #require(seventh.segments.last)
     let whole = try #require(seventh.disk.contents(of: path))
@@ -105,6 +102,7 @@ import Testing
       let kept = sectors * 512
       seventh.disk.overwrite(
         path, with: [UInt8](whole[..<kept] + [UInt8](repeating: 0, count: 1024 - kept)))
+      seventh.disk.overwrite(LogHarness.markPath, with: mark)
       let again = try seventh.reopened()
       // The batch has 400 bytes: with the first sector it is whole.
       #expect(again.recovered.entries.count == 6 + sectors)
@@ -123,7 +121,7 @@ import Testing
       var payload = [UInt8](repeating: 0, count: shift)
       payload += log[..<1000]
       let before = harness.log.bytesInUse
-      try harness.append([Entry(index: LogIndex(2), term: Term(1), payload: payload)])
+      try harness.appendUnmarked([Entry(index: LogIndex(2), term: Term(1), payload: payload)])
       harness.disk.flipBit(path, at: Int(before) + 8)
       let again = try harness.reopened()
       #expect(again.recovered.entries == makeEntries(1, bytes: 100))

@@ -48,6 +48,15 @@ struct LogHarness {
       disk: disk, settings: settings, snapshotIndex: snapshotIndex, snapshotTerm: snapshotTerm)
   }
 
+  static let markPath = WriteAheadLog.highWaterMarkPath(in: directory)
+
+  /// Performs a job as far as the segment's sync, as if the process had died before it wrote the high-water mark.
+  mutating func appendUnmarked(_ entries: [Entry], hardState: HardState? = nil) throws {
+    let mark = disk.contents(of: Self.markPath) ?? []
+    try append(entries, hardState: hardState)
+    disk.overwrite(Self.markPath, with: mark)
+  }
+
   /// The segment files, by name.
   var segments: [String] { disk.paths.filter { $0.hasSuffix(".wal") } }
 }

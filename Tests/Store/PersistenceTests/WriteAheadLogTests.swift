@@ -39,18 +39,18 @@ import Testing
   @Test func oneBatchIsOneWriteAndOneSync() throws {
     var harness = try LogHarness()
     let job = harness.log.append(hardState: nil, entries: makeEntries(1, count: 10))
-    #expect(job.operations.count == 2)
+    #expect(job.operations.count == 3, "the batch, its sync, and the high-water mark")
     let before = harness.disk.syncCount
     try harness.log.completed(job.perform(on: harness.disk))
     #expect(harness.disk.syncCount == before + 1)
   }
 
-  @Test func openingAPreparedSegmentIsOneWriteAndOneSyncToo() throws {
+  @Test func openingAPreparedSegmentAddsOnlyTheSyncOfTheMark() throws {
     var harness = try LogHarness()
     try harness.runMaintenance()
     try harness.append(makeEntries(1, bytes: 3000))
     let job = harness.log.append(hardState: nil, entries: makeEntries(2, bytes: 3000))
-    #expect(job.operations.count == 2)
+    #expect(job.operations.count == 4)
     try harness.log.completed(job.perform(on: harness.disk))
     #expect(try harness.reopened().recovered.entries.count == 2)
   }

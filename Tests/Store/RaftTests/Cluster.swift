@@ -97,7 +97,7 @@ final class Cluster {
   }
 
   /// Starts a member from its disk.
-  func start(_ member: Member) {
+  func start(_ member: Member, adjust: (inout StartState) -> Void = { _ in }) {
     let first = member.disk.entries.first?.index ?? .zero
     let next = member.disk.snapshot.metadata.index.next
     var start = StartState(
@@ -115,6 +115,7 @@ final class Cluster {
       }
       start.entries.removeAll { $0.index < next }
     }
+    adjust(&start)
     member.applied = member.disk.snapshot.content
     let core = RaftCore(
       id: member.id, settings: settings, start: start, random: random.split())

@@ -102,6 +102,18 @@ final class TranscriptWorld {
       for member in try members(command) { cluster.crash(member) }
     case "restart":
       for member in try members(command) { cluster.start(member) }
+    case "restart-torn":
+      for member in try members(command) {
+        member.disk.entries.removeLast(command.integer("losing") ?? 0)
+        cluster.start(member) { $0.doubtTerm = $0.hardState.term }
+      }
+    case "restart-empty":
+      for member in try members(command) {
+        member.disk.entries = []
+        cluster.start(member) {
+          ($0.repairIndex, $0.repairTerm) = (LogIndex(UInt64(command.integer("barrier")!)), $0.hardState.term)
+        }
+      }
     case "snapshot":
       cluster.takeSnapshot(
         cluster.member(id(command, 0)),

@@ -42,6 +42,7 @@ extension ProposalBatch {
 final class CoreCluster {
   /// What all members have logged.
   private(set) var warnings: [String] = []
+  private(set) var recordedRepairs = 0
   private(set) var cores: [ReplicaCore] = []
   private var disks: [ReplicaDisk] = []
   /// What lies under each member.
@@ -80,6 +81,20 @@ final class CoreCluster {
           sequenceBase: sequenceBase, random: RandomSource(seed: founder.id.rawValue)))
       disks.append(disk)
     }
+  }
+
+  /// Kills a member, lets `harm` change its files, and starts it again.
+  func restart(_ member: Int, harm: (SimulatedDisk) throws -> Void = { _ in }) throws {
+    let (identity, settings) = (cores[member].identity, cores[member].settings)
+    devices[member].killProcess()
+    try harm(devices[member])
+    let (recovered, disk) = try RecoveredReplica.open(
+      directory: "/data", identity: identity, founders: [], fileSystem: devices[member],
+      logSettings: LogSettings(segmentBytes: 16 << 10, preparedSegments: 1))
+    cores[member] = ReplicaCore(
+      identity: identity, settings: settings, recovered: recovered, now: now, sequenceBase: now.nanoseconds,
+      random: RandomSource(seed: now.nanoseconds))
+    disks[member] = disk
   }
 
   /// The leader of the highest term.
@@ -162,6 +177,7 @@ final class CoreCluster {
           }
         }
         for task in effects.background {
+          if case .noteDamage = task { recordedRepairs += 1 }
           if case .apply = task, longEntries != nil {
             longEntries?.append((member, task))
             continue

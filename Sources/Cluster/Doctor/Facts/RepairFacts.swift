@@ -33,7 +33,7 @@ struct RepairFacts {
     if isRepairing {
       found.append(
         .warning(
-          "StoreMemberRepairing", "the member in \(directory) is getting its data back, and doesn't vote until then",
+          "StoreMemberRepairing", "the member in \(directory) is getting its data back, and can't lead until then",
           remedy: "keep the other members running; if this lasts, read the member's log"))
     }
     let recent: [(time: Int64, cause: Substring)] = recent

@@ -79,7 +79,7 @@ struct MemberCommand: ParsableCommand {
       }
       try printer.print(answer) {
         printer.line(
-          "Member \(GoText.member(answer.member.id)) added to cluster "
+          "Member \(GoText.member(answer.member.id)) added \(answer.member.isLearner ? "as learner " : "")to cluster "
             + GoText.member(answer.header.clusterID))
       }
       guard printer.format == .simple else { return }

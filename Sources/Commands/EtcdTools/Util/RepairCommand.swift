@@ -32,7 +32,14 @@ struct RepairCommand: AsyncParsableCommand {
   @Option(help: "The member's id in hexadecimal, if it can't be read from the files.")
   var member: String?
 
+  @Option(help: "The member's peer URLs, separated by commas, to add it with if the cluster no longer lists it.")
+  var peerUrls: String?
+
   @OptionGroup var options: CtlOptions
+
+  private static let majorityAdvice: String =
+    "a repair needs a running majority of the members. If too many are lost or damaged, restart a sound one once with "
+    + "--force-new-cluster, and run this command again with --peer-urls"
 
   func run() async throws {
     do { try await repair() } catch let error as PersistenceError { throw StartFailure(cause: error) }
@@ -53,12 +60,21 @@ struct RepairCommand: AsyncParsableCommand {
     let id = try memberID(owner)
     let client = try await options.client()
     defer { client.close() }
-    let cluster = try await MemberCommand.list(client)
+    let cluster: Etcdserverpb_MemberListResponse
+    do { cluster = try await MemberCommand.list(client) } catch {
+      throw StartFailure("the members could not be listed: \(error); \(Self.majorityAdvice)").caused(by: error)
+    }
     let old = cluster.members.first { $0.id == id }
+    let removed: Etcdserverpb_Member? = peerUrls.map { urls in
+      .with { member in
+        member.name = files.lastPosition?.members.first { $0.id == NodeID(id) }?.name ?? "NAME"
+        member.peerUrls = urls.split(separator: ",").map(String.init)
+      }
+    }
     // One that it doesn't have may have been removed by hand, or by a repair that was cut short.
     guard old != nil || owner == ClusterIdentity(cluster: cluster.header.clusterID, member: NodeID(id)) else {
       throw StartFailure(
-        "the cluster has no member \(GoText.member(id)): add it with 'martlet ctl member add' and an empty data "
+        "the cluster has no member \(GoText.member(id)): add it with 'martlet ctl member add' and a new data "
           + "directory")
     }
 
@@ -72,10 +88,11 @@ struct RepairCommand: AsyncParsableCommand {
       }
     } catch {
       try files.putBack()
-      throw StartFailure("the member could not be removed, and nothing was changed", cause: error)
+      throw StartFailure("the member could not be removed, and nothing was changed: \(error); \(Self.majorityAdvice)")
+        .caused(by: error)
     }
     try files.keepAside(until: nil)
-    guard let old else {
+    guard let old = old ?? removed else {
       throw StartFailure(
         "member \(GoText.member(id)) had been removed before, and its files are now kept in \(kept): add it again "
           + "with 'martlet ctl member add NAME --peer-urls=URLS'")

@@ -103,7 +103,7 @@ struct SnapshotTool: ParsableCommand {
       case .json:
         printer.line(
           #"{"hash":\#(status.hash),"revision":\#(status.revision),"totalKey":\#(keys),"#
-            + #""totalSize":\#(size)}"#)
+            + #""totalSize":\#(size),"version":\#(GoJSON.string(status.version))}"#)
       case .protobuf: throw printer.unsupported
       }
       printer.flush()

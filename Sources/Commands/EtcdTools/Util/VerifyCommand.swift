@@ -111,7 +111,7 @@ struct VerifyCommand: ParsableCommand {
         ("segments", "\(summary.segments)"), ("batches", "\(summary.batches)"),
         ("first", summary.first.map { "\($0)" } ?? "none"),
         ("last", summary.last.map { "\($0)" } ?? "none"), ("term", "\(summary.lastTerm)"),
-      ])
+      ] + (summary.hasDoubtfulTail ? [("tail", "torn or damaged")] : []))
   }
 }
 

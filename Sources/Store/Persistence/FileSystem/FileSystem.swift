@@ -56,7 +56,7 @@ public enum FileOperation: Sendable {
   case syncDirectory(path: String)
   /// Renames a file in place of whatever `to` named, atomically.
   case rename(from: String, to: String)
-  /// Removes a file; a missing one is no error.
+  /// Removes a file or an empty directory; a missing one is no error.
   case remove(path: String)
   /// Creates a directory and those above it; an existing one is no error.
   case createDirectory(path: String)

@@ -85,7 +85,9 @@ public final class LinuxFileSystem: FileSystem {
       return .done
     case .remove(let path):
       forget(path)
-      if unlink(path) != 0 && errno != ENOENT { throw failure("unlink", errno, path: path) }
+      if unlink(path) != 0, errno != EISDIR || rmdir(path) != 0, errno != ENOENT {
+        throw failure("unlink", errno, path: path)
+      }
       return .done
     case .createDirectory(let path):
       try createDirectory(path)

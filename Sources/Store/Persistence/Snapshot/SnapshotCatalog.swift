@@ -34,7 +34,8 @@ public struct SnapshotCatalog: Sendable {
         let position = SnapshotFile.position(ofName: name)
       {
         let size = try fileSystem.size(path) ?? 0
-        let end = size < 4 ? [] : try fileSystem.read(path, at: size - 4, count: 4)
+        // `newest` rejects a file that can't be read.
+        let end = size < 4 ? [] : try BadSectorReader(fileSystem).read(path, at: size - 4, count: 4)
         var checksum: UInt32 = 0
         for byte in end.reversed() { checksum = checksum << 8 | UInt32(byte) }
         catalog.files.append(
@@ -75,7 +76,7 @@ public struct SnapshotCatalog: Sendable {
         }
         return (reader, rejected)
       } catch {
-        guard error.code == .corrupt || error.code == .missing else { throw error }
+        guard error.isDamage || error.code == .missing else { throw error }
         rejected.append(error)
         damaged.append(files.removeFirst())
       }

@@ -30,6 +30,8 @@ public struct LogInspection: Sendable {
     public var lastTerm = Term.zero
     /// The index that the first segment begins behind.
     public var begin = LogIndex.zero
+    /// Whether a crash has left a last write that is torn or damaged. The member drops it at its next start.
+    public var hasDoubtfulTail: Bool = false
   }
 
   public private(set) var summary = Summary()
@@ -67,6 +69,8 @@ public struct LogInspection: Sendable {
       inspection.problems.append(error)
     }
     inspection.summary.segments = recovery.segments.count
+    let mark: HighWaterMark.Reading = try HighWaterMark.read(in: directory, of: identity, on: fileSystem)
+    if case .damaged(let damage) = mark { inspection.problems.append(damage) }
     for (position, segment) in recovery.segments.enumerated() {
       let bytes = try recovery.readAll(segment.path, size: segment.header.capacity, fileSystem)
       if position == 0 {
@@ -75,15 +79,29 @@ public struct LogInspection: Sendable {
         inspection.expected = segment.header.previousIndex.next
       }
       bytes.withUnsafeBytes {
-        inspection.walk($0, segment.path, segment.header, visit)
+        let end: Int = inspection.walk($0, segment.path, segment.header, visit)
+        guard position == recovery.segments.count - 1 else { return }
+        inspection.check(end: end, of: $0, segment.path, segment.header.generation, against: mark)
       }
     }
     return inspection
   }
 
+  private mutating func check(
+    end: Int, of bytes: UnsafeRawBufferPointer, _ path: String, _ generation: UInt64,
+    against reading: HighWaterMark.Reading
+  ) {
+    if let damage = reading.mark?.shortfall(generation: generation, offset: UInt64(end), path: path) {
+      return problems.append(damage)
+    }
+    summary.hasDoubtfulTail =
+      HighWaterMark.leavesDoubt(reading) && !Trailer.ends(bytes, at: end, generation: generation, chain: chain ?? 0)
+  }
+
+  /// - Returns: the offset at which the segment's last valid batch ends.
   private mutating func walk(
     _ bytes: UnsafeRawBufferPointer, _ path: String, _ header: SegmentHeader, _ visit: (Batch) -> Void
-  ) {
+  ) -> Int {
     if let chain, header.chain != chain {
       report("the segment doesn't follow the last batch of the one before", path, 0)
     }
@@ -106,7 +124,7 @@ public struct LogInspection: Sendable {
               0)
             chain = nil
           }
-          return
+          return offset
         }
         report("a batch is damaged, but a later one at byte \(next.place) is intact", path, offset)
         chain = nil

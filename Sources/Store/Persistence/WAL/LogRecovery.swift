@@ -40,6 +40,11 @@ struct LogRecovery {
   var terms: [TermRun] = []
   /// The last batch's own bytes and place, or the last header's: what is written again.
   var tail: (path: String, offset: UInt64, bytes: [UInt8])?
+  var highWaterMark: HighWaterMark.Reading = .missing
+  /// The bytes behind the last batch, without final zeros; nil if the log ends there for certain.
+  var cutBytes: [UInt8]?
+  /// The reads that failed, of which recovery has taken the bytes for zeros.
+  var badSectors: [PersistenceError] = []
 
   // MARK: Headers
 
@@ -206,7 +211,7 @@ struct LogRecovery {
   }
 
   /// Whether no entry after the snapshot is missing.
-  private var reachesBackToSnapshot: Bool {
+  var reachesBackToSnapshot: Bool {
     last.index <= snapshotIndex || extents.first.map { $0.first <= snapshotIndex.next } ?? false
   }
 
@@ -297,6 +302,39 @@ struct LogRecovery {
     if let start = tail?.offset {
       tail?.bytes = [UInt8](bytes[Int(start)..<min(offset, bytes.count)])
     }
+    let hasTrailer: Bool = Trailer.ends(bytes, at: offset, generation: segment.generation, chain: chain)
+    cutBytes = hasTrailer ? nil : cut(UnsafeRawBufferPointer(rebasing: bytes[offset...]))
+  }
+
+  /// What is worth keeping of the bytes behind the last batch; nil if nothing suggests that they were a batch.
+  private func cut(_ rest: UnsafeRawBufferPointer) -> [UInt8]? {
+    let length: Int = BatchDecoder.claimedLength(rest)
+    let isNextBatch: Bool = length > 0 && rest.loadUnaligned(fromByteOffset: 4, as: UInt32.self) == chain.littleEndian
+    guard isNextBatch || HighWaterMark.leavesDoubt(highWaterMark) else { return nil }
+    let kept: Slice<UnsafeRawBufferPointer> = rest.prefix(max(length, WriteAheadLog.Limits.droppedTailBytes))
+    return kept.lastIndex { $0 != 0 }.map { [UInt8](kept[...$0]) } ?? []
+  }
+
+  /// Makes sure that the log reaches its high-water mark.
+  func checkEnd() throws(PersistenceError) {
+    guard let last = segments.last, let mark = highWaterMark.mark else { return }
+    if let damage = mark.shortfall(generation: last.header.generation, offset: writeOffset, path: last.path) {
+      throw damage
+    }
+    // An earlier release has written since, so the mark doesn't show that the unreadable blocks were unused.
+    if let failure = badSectors.first, mark.isClosed,
+      (mark.generation, mark.offset) != (last.header.generation, writeOffset)
+    {
+      throw failure
+    }
+  }
+
+  /// See ``RecoveredLog/doubtTerm``.
+  var doubtTerm: Term? {
+    let isNew: Bool = cutBytes != nil && HighWaterMark.leavesDoubt(highWaterMark)
+    guard let term = isNew ? hardState.term : highWaterMark.mark?.doubtTerm else { return nil }
+    // The leader of a later term has sent everything that was committed before.
+    return term > .zero && term >= last.term ? term : nil
   }
 
   private mutating func apply(
@@ -373,17 +411,24 @@ struct LogRecovery {
     return RecoveredLog(
       identity: identity, isNew: false, hardState: hardState, entries: entries,
       olderTerms: termRuns(from: firstIndex, through: snapshotIndex), firstIndex: firstIndex,
-      lastIndex: last.index, lastTerm: last.term,
+      lastIndex: last.index, lastTerm: last.term, doubtTerm: doubtTerm,
       lastBatch: tail.map { RecoveredLog.LastBatch(path: $0.path, offset: $0.offset) })
   }
 
   /// Writes the end of the log again and syncs it. A failed sync of the process before may have left
   /// bytes in the page cache, where this one read them, that aren't on the disk.
+  ///
+  /// A doubtful tail gets no trailer: the next start must find it again unless the high-water mark records it.
   func rewriteTail(_ fileSystem: some FileSystem) throws(PersistenceError) {
-    guard let tail else { return }
+    guard let tail, let header = segments.last?.header else { return }
+    var bytes: [UInt8] = tail.bytes
+    if doubtTerm == nil || cutBytes == nil, writeOffset + UInt64(Trailer.size) <= header.capacity {
+      let trailer: UInt64 = Trailer.value(generation: header.generation, offset: writeOffset, chain: chain)
+      withUnsafeBytes(of: trailer) { bytes += $0 }
+    }
     do throws(PersistenceError) {
       try fileSystem.perform([
-        .write(path: tail.path, offset: tail.offset, bytes: .array(tail.bytes)),
+        .write(path: tail.path, offset: tail.offset, bytes: .array(bytes)),
         .syncData(path: tail.path),
       ])
     } catch {

@@ -49,5 +49,8 @@ extension WriteAheadLog {
     /// Batch buffers kept for reuse, and the largest that is worth keeping.
     public static let pooledBuffers = 4
     public static let pooledBufferBytes = 32 << 20
+    /// The copies of dropped tails that are kept, and the bytes in each, unless the torn batch is longer.
+    public static let droppedTails: Int = 5
+    public static let droppedTailBytes: Int = 1 << 20
   }
 }

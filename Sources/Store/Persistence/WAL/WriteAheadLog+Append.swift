@@ -3,7 +3,7 @@ import Raft
 
 extension WriteAheadLog {
   /// Appends `entries`, which replace everything from the first one's index on, and `hardState`, as
-  /// one batch: one write and one fdatasync.
+  /// one batch: one write and one fdatasync. See `HighWaterMark` for the rare batches that take a second sync.
   ///
   /// What is in it counts as kept only after ``completed(_:)`` has taken the job's result.
   /// Cost: one copy and one checksum of the payloads.
@@ -50,7 +50,7 @@ extension WriteAheadLog {
 
     // A batch never spans segments.
     var operations: [FileOperation] = []
-    operations.reserveCapacity(2)
+    operations.reserveCapacity(3)
     var start = SegmentHeader.size
     let padded = UInt64((batchBytes + 7) & ~7)
     if writeOffset + padded > segments[segments.count - 1].capacity || isLeavingDamagedSegment {
@@ -62,10 +62,11 @@ extension WriteAheadLog {
     chain = BatchEncoder.seal(
       buffer, count: batchBytes, previous: chain, generation: segment.generation,
       offset: writeOffset)
+    let end: Int = addTrailer(behind: batchBytes, in: buffer, of: segment)
     operations.append(
       .writeEnd(
         path: segment.path, offset: start == 0 ? 0 : writeOffset,
-        bytes: .buffer(buffer, start: start, count: SegmentHeader.size - start + batchBytes)))
+        bytes: .buffer(buffer, start: start, count: end - start)))
     operations.append(.syncData(path: segment.path))
 
     let replaces = base != nil || (entries.first.map { $0.index <= lastIndex } ?? false)
@@ -82,8 +83,12 @@ extension WriteAheadLog {
     } else {
       Self.stretch(segment: segment, end: writeOffset + padded, in: &extents)
     }
+    let changesVote: Bool = hardState.map { $0.term != self.hardState.term || $0.vote != self.hardState.vote } ?? false
     if let hardState { self.hardState = hardState }
     writeOffset += padded
+    addMark(
+      to: &operations, in: buffer, at: end,
+      isSynced: start == 0 || replaces || changesVote || entries.contains { $0.kind == .membership })
     sizing.logged(bytes: padded)
     let job = DiskJob(ticket: ticket, operations: operations)
     appends.append(
@@ -91,6 +96,21 @@ extension WriteAheadLog {
         job: job, generation: segment.generation, offset: writeOffset - padded, entries: range, base: base?.index,
         replaces: replaces, buffer: buffer))
     return job
+  }
+
+  /// Pads the batch in `buffer`, adds its trailer, and leaves room for the high-water mark behind that.
+  ///
+  /// - Returns: the position in `buffer` at which the bytes for the segment end.
+  private func addTrailer(behind batchBytes: Int, in buffer: DiskBuffer, of segment: Segment) -> Int {
+    let padded: Int = (batchBytes + 7) & ~7
+    let place: Int = BatchEncoder.start + padded
+    buffer.reserve(place + Trailer.size + HighWaterMark.size, keeping: BatchEncoder.start + batchBytes)
+    buffer.base.storeBytes(of: 0, toByteOffset: BatchEncoder.start + batchBytes, as: UInt64.self)
+    let offset: UInt64 = writeOffset + UInt64(padded)
+    guard offset + UInt64(Trailer.size) <= segment.capacity else { return place }
+    let trailer: UInt64 = Trailer.value(generation: segment.generation, offset: offset, chain: chain)
+    buffer.base.storeBytes(of: trailer, toByteOffset: place, as: UInt64.self)
+    return place + Trailer.size
   }
 
   /// Puts the next prepared file to use and writes its header in front of the batch in `buffer`.

@@ -50,11 +50,14 @@ extension WriteAheadLog {
       removals.removeAll()
       return DiskJob(ticket: ticket, operations: operations)
     }
-    guard spares.count < settings.preparedSegments, preparationFailure == nil || mayRetryPreparation else {
-      return nil
-    }
+    guard !markFile.exists || spares.count < settings.preparedSegments, preparationFailure == nil || mayRetryPreparation
+    else { return nil }
     mayRetryPreparation = false
     let ticket = takeTicket()
+    if !markFile.exists {
+      maintenance = (ticket, .createMark)
+      return DiskJob(ticket: ticket, operations: HighWaterMark.creation(at: markFile.path, in: directory))
+    }
     let spare = Spare(path: takeFile(), capacity: sizing.wanted)
     maintenance = (ticket, .prepare(spare))
     return DiskJob(
@@ -98,6 +101,10 @@ extension WriteAheadLog {
       guard error.code == .diskFull else { break }
       sizing.reset()
       mayRetryPreparation = spare.capacity > sizing.wanted
+    case (.createMark, .success):
+      (markFile.exists, markFile.isStale, preparationFailure) = (true, true, nil)
+    case (.createMark, .failure(let error)):
+      preparationFailure = error
     case (.remove, .success):
       break
     case (.remove, .failure(let error)):

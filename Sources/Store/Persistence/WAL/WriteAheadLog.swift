@@ -12,8 +12,8 @@ import Raft
 // Design. The log is a row of segment files (`SegmentSizing`), allocated and written with zeros ahead of
 // time, so that appending changes data only and a full disk is met while preparing, not while
 // acknowledging. `append` encodes a whole Raft batch as ONE record and describes one write and one
-// sync; nothing else happens on the write path. Batch n+1 is written only after n is synced, so at
-// most one batch can be torn.
+// sync, and then the unsynced write of the high-water mark. Batch n+1 is written only after n is synced,
+// so at most one batch can be torn.
 //
 //   segment 7                                   segment 8 (being written)
 //   ┌────────┬───────┬───────┬─────────┬──────┐ ┌────────┬───────┬───────┬──────────────────────┐
@@ -33,7 +33,7 @@ import Raft
 // here); one means that a batch *after* the bad one was synced, so the bad one was durable once:
 // corruption, an error with file and offset. A segment that has a successor must lead to it by the
 // chain. A header that doesn't validate in front of batches that do is corruption too.
-// The one case that no log can tell from a torn write is damage to the very last batch.
+// Damage to the last batches leaves no valid one behind it; `HighWaterMark` finds that.
 //
 // After a failed fdatasync the kernel may hold, and show to the next process, bytes that never reached
 // the disk. So a failure stops the log for good, and recovery writes the last batch that it found
@@ -114,6 +114,7 @@ public struct WriteAheadLog: Sendable {
   enum Maintenance: Sendable {
     case prepare(Spare)
     case remove(paths: [String])
+    case createMark
   }
 
   let directory: String
@@ -144,6 +145,7 @@ public struct WriteAheadLog: Sendable {
   /// The newest segment that is known to hold a batch on disk, and so the header that makes older
   /// segments' hard state superfluous.
   var durableGeneration: UInt64
+  var markFile: MarkFile
 
   // MARK: Jobs
 
@@ -232,8 +234,14 @@ public struct RecoveredLog: Sendable {
   /// The last entry; the snapshot's if there is none after it.
   public var lastIndex: LogIndex
   public var lastTerm: Term
-  /// Where the last batch lies, nil in a new log. Damage there can't be told from a torn write, so those who put
-  /// damage in must know it.
+  /// Set if the log may have lost acknowledged entries at its end, at this start or an earlier one. They came from the
+  /// leader of this term. Terms, votes and changes of the membership are never in doubt.
+  public var doubtTerm: Term?
+  /// What this start has cut off.
+  public var droppedTail: DroppedTail?
+  /// Damage that cost no data. The log replaces these files.
+  public var harmlessDamage: [PersistenceError] = []
+  /// Where the last batch lies, nil in a new log. Tests aim damage at it.
   package var lastBatch: LastBatch?
 
   package struct LastBatch: Sendable {

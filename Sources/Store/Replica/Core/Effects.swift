@@ -109,6 +109,8 @@ public enum BackgroundTask: Sendable {
   indirect case scrub(Scrub)
   /// Keep a damaged file that is about to be replaced, and record it.
   indirect case noteDamage(PersistenceError)
+  /// Free the space that earlier repairs have kept.
+  case deleteDamagedFiles
   /// Note whom a repair can ask.
   indirect case saveMembers(ClusterPosition)
   /// Note that the member has its data back.
@@ -121,7 +123,7 @@ extension BackgroundTask {
   var concernsSnapshots: Bool {
     switch self {
     case .maintenance, .readLog, .readSnapshot, .maintainValues, .apply, .measureSpillRoom: false
-    case .saveMembers, .endRepair: false
+    case .saveMembers, .endRepair, .deleteDamagedFiles: false
     // On the thread that will replace or remove the file.
     case .noteDamage(let damage): damage.path?.hasSuffix(".snapshot") == true
     case .takeSnapshot, .exportSnapshot, .storeSnapshot, .verifySnapshot, .purgeSnapshots, .scrub: true
@@ -147,5 +149,6 @@ public enum BackgroundResult: Sendable {
   case spillRoom(Int)
   indirect case scrubbed(Scrub, failure: PersistenceError?)
   case membersSaved(Bool)
+  case damagedFilesDeleted(folders: [String])
   case noted
 }

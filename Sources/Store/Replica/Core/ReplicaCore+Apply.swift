@@ -45,6 +45,9 @@ extension ReplicaCore {
   @inline(__always)
   mutating func takeClients(of entry: Entry) -> PendingProposals.Entry? {
     guard let header = CommandBatch.header(of: entry.payload), header.proposer == identity.member else { return nil }
+    if repair.isInDoubt, sequence.hasIssued(header.firstSequence) {
+      raft.barrierCommitted(at: entry.index, term: entry.term)
+    }
     return proposals.take(header.firstSequence)
   }
 

@@ -201,7 +201,7 @@ public struct ReplicaCore {
       case .revisions(let count): AutoCompaction(.revision(count))
       }
     }
-    if let damage = recovered.rejected.first, found(damage) { snapshots.mustReplace = true }
+    report(recovered)
     if let memory = recovered.memory { start(within: memory, replaying: recovered.replay) }
   }
 
@@ -418,7 +418,7 @@ public struct ReplicaCore {
     status.counters.operations = store.counts
     status.counters.proposalsPending = UInt64(proposals.waitingCommands)
     status.counters.proposalsFailed = proposals.failedCommands
-    status.isRepairing = repair.index != nil
+    (status.isRepairing, status.hasDoubtfulTail) = (repair.index != nil, repair.isInDoubt)
     if let before = longEntry?.statusBefore {
       (status.stateBytes, status.memory) = (before.stateBytes, before.memory)
       status.restrictions.formUnion(before.restrictions.intersection([.noSpace, .largeDeletions]))
@@ -436,6 +436,8 @@ public struct ReplicaFailure: MessageError, Sendable, CustomStringConvertible {
   public var description: String
   /// Whether this is ``removed``.
   public internal(set) var isRemoval: Bool = false
+  /// Whether the member's state differs from the majority's.
+  public internal(set) var isDivergence: Bool = false
   public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
 }

@@ -72,6 +72,8 @@ public enum ReplicaLimits {
   static let scrubStep: (bytes: Int, interval: Duration) = (512 << 10, .milliseconds(100))
   /// Between two scrubs lies at least so many times the duration of the first.
   static let scrubPauseFactor: UInt64 = 10
+  /// How often a member with a doubtful tail logs which members it is waiting for.
+  static let doubtWarningInterval: Duration = .seconds(60)
   /// Slices of physical compaction between two batches of work, so that no batch waits for it.
   public static let maintenanceRecordsPerSlice = 2_000
 }

@@ -57,8 +57,9 @@ public struct FoundingMark: Sendable, Equatable {
     let bytes = try fileSystem.read(path, at: 0, count: Int(min(size, largestFile)))
     guard let mark = try? bytes.withUnsafeBytes(decode) else {
       throw PersistenceError(
-        .corrupt, "the file that identifies the initial state is damaged; copy it from another initial member",
-        path: path)
+        .corrupt,
+        "the file that identifies the initial state is damaged; copy it from another initial member, or delete it if "
+          + "there is none", path: path)
     }
     return mark.founders.contains(member) ? mark : nil
   }

@@ -35,6 +35,8 @@ public struct ReplicaStatus: Sendable {
   public var isLoadingSnapshot = false
   /// Whether this member has lost its files, and has yet to get back all that it may have acknowledged.
   public var isRepairing: Bool = false
+  /// Whether the member has dropped a torn or damaged write, and has yet to settle that with its peers.
+  public var hasDoubtfulTail: Bool = false
   /// How large the state may become; nil for no bound.
   public var quotaBytes: UInt64?
   /// What the members may use of what releases have added.

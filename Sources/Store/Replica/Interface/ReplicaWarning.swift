@@ -9,6 +9,12 @@ public struct ReplicaWarning: Sendable, ExpressibleByStringLiteral {
   }
 
   public init(stringLiteral message: String) { self.init(message, [:]) }
+
+  public static func damagedFilesDeleted(_ folders: [String]) -> ReplicaWarning {
+    ReplicaWarning(
+      "deleted the damaged files in {folders} to free disk space for the repair; a majority has their data",
+      ["folders": folders.joined(separator: " and ")])
+  }
 }
 
 /// The warnings that operators search etcd's log for, in etcd's words.

@@ -17,9 +17,9 @@ import Primitives
 //   member of that majority.
 //
 // The member starts empty, under its own id and in the peer's term, as if it had voted in it. So it follows no deposed
-// leader. Until its log reaches the peer's position it neither votes nor campaigns. All entries up to there are
-// committed, so its acknowledgements decide nothing until it has them all. To the leader it is a follower that lost entries,
-// which every release sends again.
+// leader. Until its log reaches the peer's position it doesn't campaign, and votes only for a candidate whose log does
+// (`RaftCore+LostEntries`). All entries up to there are committed, so its acknowledgements decide nothing until it has
+// them all. To the leader it is a follower that lost entries, which every release sends again.
 //
 // What is left out: fetching only the damaged entries, which would save a cluster whose members are all damaged in
 // different places (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", 2018).

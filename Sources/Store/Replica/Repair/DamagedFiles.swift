@@ -10,7 +10,20 @@ import Primitives
 /// While the files may still have to be moved back, a marker file in the data directory records where they are. So if a
 /// repair is interrupted, the next repair or start begins by undoing it. Every method blocks.
 public struct DamagedFiles: Sendable {
-  private static let folderPrefix: String = "damaged-"
+  /// Why files are put aside. The raw value begins the name of their folders.
+  public enum Kind: String, Sendable {
+    /// A majority has the files' data, so the member may delete them.
+    case damaged = "damaged-"
+    /// The majority contradicts the files, which may be the only copy of some writes. Only an operator deletes them.
+    case diverged = "diverged-"
+
+    public func isFolder(_ name: String) -> Bool {
+      name.hasPrefix(rawValue) && UInt(name.dropFirst(rawValue.count)) != nil
+    }
+  }
+
+  /// The free space that the small files and folders of a repair need.
+  private static let workingBytes: UInt64 = 64 << 10
 
   public let data: String
   public let log: String
@@ -27,9 +40,14 @@ public struct DamagedFiles: Sendable {
     [(log, "\(log)/\(name)"), ("\(data)/snap", "\(data)/\(name)/snap")]
   }
 
-  public static func isFolder(_ name: String) -> Bool {
-    name.hasPrefix(folderPrefix) && UInt(name.dropFirst(folderPrefix.count)) != nil
-  }
+  public static func isFolder(_ name: String) -> Bool { Kind.damaged.isFolder(name) }
+
+  /// The names of the data directory's folders of this kind.
+  public func folderNames(of kind: Kind) -> [String] { names(in: data).filter(kind.isFolder) }
+
+  private func names(in folder: String) -> [String] { (try? fileSystem.list(folder)) ?? [] }
+
+  private static func isData(_ name: String) -> Bool { name.hasSuffix(".wal") || name.hasSuffix(".snapshot") }
 
   /// The cluster and member that the files belong to, if any of the files records that.
   public var owner: ClusterIdentity? {
@@ -45,11 +63,11 @@ public struct DamagedFiles: Sendable {
       ?? (try? ClusterPosition.read(.members, in: data, on: fileSystem))
   }
 
-  /// The first `damaged-N` folder name that holds no files.
-  public func freeName() -> String {
+  /// The first folder name of this kind that holds no files.
+  public func freeName(_ kind: Kind = .damaged) -> String {
     var number: Int = 0
     while true {
-      let name: String = Self.folderPrefix + String(number)
+      let name: String = kind.rawValue + String(number)
       let paths: [String] = folders(name).map(\.aside) + ["\(data)/\(name)"]
       if paths.flatMap({ (try? fileSystem.list($0)) ?? [] }).allSatisfy({ $0 == "snap" }) { return name }
       number += 1
@@ -67,8 +85,8 @@ public struct DamagedFiles: Sendable {
 
   /// - Returns: the folders that the files were moved to.
   /// - Throws: after any error, ``putBack()`` restores the original state.
-  public func putAside() throws(PersistenceError) -> [String] {
-    let name: String = freeName()
+  public func putAside(as kind: Kind = .damaged) throws(PersistenceError) -> [String] {
+    let name: String = freeName(kind)
     try fileSystem.perform(folders(name).map { .createDirectory(path: $0.aside) })
     try fileSystem.perform([
       // A member that last ran an older release has no `has-run` file yet. An existing file keeps its contents.
@@ -77,7 +95,7 @@ public struct DamagedFiles: Sendable {
       .syncDirectory(path: data),
     ])
     for (own, aside) in folders(name) {
-      for file in try fileSystem.list(own) where file.hasSuffix(".wal") || file.hasSuffix(".snapshot") {
+      for file in try fileSystem.list(own) where Self.isData(file) {
         try move(file, from: own, to: aside)
       }
     }
@@ -94,7 +112,7 @@ public struct DamagedFiles: Sendable {
     defer { unlock() }
     let name = String(decoding: try fileSystem.read(note, at: 0, count: 100), as: UTF8.self)
     // Without a name the note was not finished, and no file has been moved.
-    if Self.isFolder(name) {
+    if Kind.damaged.isFolder(name) || Kind.diverged.isFolder(name) {
       for (own, aside) in folders(name) {
         try fileSystem.perform([.createDirectory(path: own), .createDirectory(path: aside)])
         for file in try fileSystem.list(aside) { try move(file, from: aside, to: own) }
@@ -125,6 +143,61 @@ public struct DamagedFiles: Sendable {
     status.members = members
     try ClusterPosition(identity, status).write(.repairing, in: data, on: fileSystem)
   }
+
+  // MARK: Making room
+
+  /// The `damaged-N` folders in `root`, and everything in them, each folder after its contents.
+  private func keptPaths(in root: String) -> [String] {
+    names(in: root).filter(Self.isFolder).flatMap { name in
+      ["\(root)/\(name)/snap", "\(root)/\(name)"].flatMap { folder in
+        names(in: folder).map { "\(folder)/\($0)" }
+      } + ["\(root)/\(name)"]
+    }
+  }
+
+  /// Whether a disk has less free space than the damaged files on it take. The member needs about as much again.
+  var areInTheWay: Bool {
+    [data, log].contains { root in
+      let sizes: [UInt64] = keptPaths(in: root).filter(Self.isData).compactMap { try? fileSystem.size($0) }
+      return lacks(sizes.reduce(0, +), at: root)
+    }
+  }
+
+  /// False for a file system that doesn't report its size.
+  private func lacks(_ bytes: UInt64, at path: String) -> Bool {
+    guard case .space(let available, let total)? = try? fileSystem.perform(.space(path: path)) else { return false }
+    return total > 0 && available < bytes
+  }
+
+  /// Deletes the damaged files of all finished and current repairs, as far as that is possible.
+  ///
+  /// - Returns: the folders that held any.
+  func deleteKeptFiles() -> [String] {
+    var folders: [String] = []
+    for root in [data, log] {
+      let paths: [String] = keptPaths(in: root)
+      folders += names(in: root).filter(Self.isFolder).map { "\(root)/\($0)" }
+        .filter { folder in paths.contains { $0.hasPrefix(folder + "/") && Self.isData($0) } }
+      for path in paths { try? fileSystem.perform([.remove(path: path)]) }
+    }
+    return folders
+  }
+
+  /// On a disk that is too full even to put files aside, deletes the member's snapshots and segments instead. Call it
+  /// only with a barrier at hand. If it is interrupted, the next start finds no snapshot, and repairs the member again.
+  ///
+  /// - Returns: the folders whose files were deleted.
+  public func deleteIfDiskIsFull() throws(PersistenceError) -> [String] {
+    guard [data, log].contains(where: { lacks(Self.workingBytes, at: $0) }) else { return [] }
+    let own: [String] = ["\(data)/snap", log]
+    for folder in own {
+      try fileSystem.perform(
+        names(in: folder).filter(Self.isData).map { .remove(path: "\(folder)/\($0)") } + [.syncDirectory(path: folder)])
+    }
+    return own + deleteKeptFiles()
+  }
+
+  // MARK: Moving
 
   private func move(_ file: String, from: String, to: String) throws(PersistenceError) {
     // A rename would overwrite an existing file.

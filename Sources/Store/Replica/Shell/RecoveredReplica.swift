@@ -17,10 +17,17 @@ public struct RecoveredReplica {
   var replay: LogReplay?
   /// Newer snapshots that could not be used, and why.
   public var rejected: [PersistenceError]
+  /// What the start has cut off the log, and the damage to the log's files that cost no data.
+  public var droppedTail: DroppedTail?
+  var harmlessDamage: [PersistenceError] = []
+  /// The folders of damaged files that the start has deleted to make room for a repair.
+  var deletedFolders: [String] = []
   /// Whether the member starts for the first time.
   public var isNew: Bool
   /// Whether it has lost its files, and has yet to get their content back: see `ClusterPosition`.
   public var isRepairing: Bool { raftStart.repairIndex > .zero }
+  /// Whether its log may have lost acknowledged entries at the end: see `RaftCore.doubtTerm`.
+  public var hasDoubtfulTail: Bool { raftStart.doubtTerm != nil }
   /// The log entries behind the snapshot.
   public var logEntries: Int { raftStart.entries.count }
   public var snapshotIndex: LogIndex { snapshot.metadata.index }
@@ -62,8 +69,13 @@ public struct RecoveredReplica {
   public static func note(in directory: String) -> String { directory + "/has-run" }
 
   private static func lostLog(_ path: String, _ fileSystem: any FileSystem) -> PersistenceError {
-    if (try? fileSystem.list(path))?.contains(where: { $0.hasSuffix(".wal") }) == true {
+    let names: [String] = (try? fileSystem.list(path)) ?? []
+    if names.contains(where: { $0.hasSuffix(".wal") }) {
       return PersistenceError(.corrupt, "the write-ahead log is missing its segments' headers", path: path)
+    }
+    // The mark shows that the log's disk is mounted.
+    if names.contains(WriteAheadLog.highWaterMarkName) {
+      return PersistenceError(.corrupt, "the write-ahead log is missing all of its segments", path: path)
     }
     return PersistenceError(
       .missing,
@@ -84,6 +96,8 @@ public struct RecoveredReplica {
   ///     files exist.
   ///   - isJoining: whether the cluster runs already. The member then has no vote until the others give it
   ///     one; where they stand, their log tells it.
+  ///   - soleFounder: this member, if it is known to have founded the cluster alone. Its founding snapshot can then be
+  ///     written again.
   ///   - budget: how much memory the member may use; nil for any amount.
   ///   - valueFileSystem: for the value files, if not `fileSystem`. One of their own keeps readers from closing the log's
   ///     files, and from waiting for its lock.
@@ -92,7 +106,7 @@ public struct RecoveredReplica {
   /// - Throws: `PersistenceError` or `ReplicaFailure`, saying what is wrong with which file.
   public static func open(
     directory: String, logDirectory: String? = nil, identity: ClusterIdentity,
-    founders: [ClusterMember], isJoining: Bool = false, fileSystem: any FileSystem,
+    founders: [ClusterMember], isJoining: Bool = false, soleFounder: ClusterMember? = nil, fileSystem: any FileSystem,
     logSettings: LogSettings = LogSettings(), budget: MemoryBudget? = nil, valueFileSystem: (any FileSystem)? = nil,
     onGrowth: @escaping @Sendable () -> Void = {}
   ) throws -> (recovered: RecoveredReplica, disk: ReplicaDisk) {
@@ -109,10 +123,21 @@ public struct RecoveredReplica {
           + "the cluster was started with", path: logDirectory)
     }
     let barrier: ClusterPosition? = try ClusterPosition.read(.repairing, in: directory, on: fileSystem)
+    let damagedFiles: DamagedFiles = DamagedFiles(data: directory, log: logDirectory, fileSystem: fileSystem)
+    let deletedFolders: [String] = barrier != nil && damagedFiles.areInTheWay ? damagedFiles.deleteKeptFiles() : []
     var catalog = try SnapshotCatalog.open(
       directory: directory + "/snap", clusterID: identity.cluster, fileSystem: fileSystem)
     var (reader, rejected) = try catalog.newest(fileSystem)
     let isNew = reader == nil && owner == nil && rejected.isEmpty
+    if reader == nil, !isNew, barrier == nil, let soleFounder,
+      try WriteAheadLog.hasFirstSegment(in: logDirectory, fileSystem: fileSystem)
+    {
+      catalog.add(
+        try SnapshotContent.write(
+          foundingSnapshot([soleFounder], newcomer: nil), directory: catalog.directory, identity: identity,
+          on: fileSystem))
+      reader = try catalog.newest(fileSystem).reader
+    }
     if reader == nil {
       guard isNew else {
         throw PersistenceError(
@@ -165,9 +190,12 @@ public struct RecoveredReplica {
         hardState: log.hardState, snapshot: metadata, entries: log.entries,
         olderTerms: log.olderTerms),
       memory: memory, replay: replay, rejected: rejected, isNew: isNew && repairIndex == .zero)
-    recovered.raftStart.repairIndex = repairIndex
+    (recovered.raftStart.repairIndex, recovered.raftStart.repairTerm) = (repairIndex, barrier?.term)
+    (recovered.raftStart.doubtTerm, recovered.droppedTail) = (log.doubtTerm, log.droppedTail)
+    (recovered.harmlessDamage, recovered.deletedFolders) = (log.harmlessDamage, deletedFolders)
     let disk = ReplicaDisk(
-      fileSystem: fileSystem, identity: identity, directory: directory, catalog: catalog, onGrowth: onGrowth)
+      fileSystem: fileSystem, identity: identity, directory: directory, logDirectory: logDirectory, catalog: catalog,
+      onGrowth: onGrowth)
     disk.memory = memory
     return (recovered, disk)
   }

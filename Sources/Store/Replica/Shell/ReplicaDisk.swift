@@ -13,6 +13,7 @@ public final class ReplicaDisk: @unchecked Sendable {
   let fileSystem: any FileSystem
   let identity: ClusterIdentity
   private let directory: String
+  private let logDirectory: String
   private var catalog: SnapshotCatalog
   private var receiver: SnapshotReceiver?
   /// How many snapshots were written for clients.
@@ -26,10 +27,10 @@ public final class ReplicaDisk: @unchecked Sendable {
   public var onDamage: @Sendable (PersistenceError) -> Void = { _ in }
 
   init(
-    fileSystem: any FileSystem, identity: ClusterIdentity, directory: String, catalog: SnapshotCatalog,
-    onGrowth: @escaping @Sendable () -> Void
+    fileSystem: any FileSystem, identity: ClusterIdentity, directory: String, logDirectory: String,
+    catalog: SnapshotCatalog, onGrowth: @escaping @Sendable () -> Void
   ) {
-    self.directory = directory
+    (self.directory, self.logDirectory) = (directory, logDirectory)
     self.onGrowth = onGrowth
     self.fileSystem = fileSystem
     self.identity = identity
@@ -38,6 +39,13 @@ public final class ReplicaDisk: @unchecked Sendable {
 
   /// Ends what takes long: the snapshots that are being written are given up.
   func stop() { isStopping.store(true, ordering: .relaxed) }
+
+  /// Records an orderly stop in the log, and unlocks it. No write of the log may be running or follow. Blocks.
+  public func close() throws(PersistenceError) {
+    try WriteAheadLog.close(
+      directory: logDirectory, identity: LogIdentity(clusterID: identity.cluster, memberID: identity.member),
+      on: fileSystem)
+  }
 
   /// Thrown between two pieces of a snapshot that nobody waits for any more.
   private func checkIsWanted() throws(ReplicaFailure) {
@@ -88,6 +96,9 @@ public final class ReplicaDisk: @unchecked Sendable {
     case .noteDamage(let damage):
       onDamage(damage)
       return .noted
+    case .deleteDamagedFiles:
+      let files: DamagedFiles = DamagedFiles(data: directory, log: logDirectory, fileSystem: fileSystem)
+      return .damagedFilesDeleted(folders: files.deleteKeptFiles())
     case .saveMembers(let position):
       return .membersSaved((try? position.write(.members, in: directory, on: fileSystem)) != nil)
     case .endRepair:
@@ -173,7 +184,7 @@ public final class ReplicaDisk: @unchecked Sendable {
       }
     } catch {
       receiver = nil
-      stored.failure = "\(error)"
+      (stored.failure, stored.isDiskFull) = ("\(error)", error.code == .diskFull)
     }
     return stored
   }

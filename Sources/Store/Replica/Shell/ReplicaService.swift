@@ -224,6 +224,8 @@ public final class ReplicaService: PeerReceiver {
     applyTasks.close()
     disk.stop()
     for thread in threads.withLock({ $0 }) { thread.join() }
+    // Without this record the next start takes the stop for a crash, which is safe.
+    try? disk.close()
   }
 
   // MARK: The threads

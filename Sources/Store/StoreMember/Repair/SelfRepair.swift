@@ -1,21 +1,26 @@
-import Linux
 import Logging
 import PeerTransport
 import Persistence
 import Primitives
 import Replica
-import TransportSecurity
 
 /// Prepares a member that can't start from its files to get their content from its peers: see `ClusterPosition`.
 struct SelfRepair {
+  /// No peer could commit a barrier, so 'util repair' would time out as well.
+  private struct NoMajority: Error, CustomStringConvertible {
+    let description: String
+  }
+
   /// How long the peers are asked. They may be starting too.
   private static let timeout: Duration = .seconds(30)
   private static let retryInterval: Duration = .seconds(1)
+  /// How many folders of contradicted files may exist. Nothing deletes those but an operator.
+  private static let divergedFolders: Int = 5
 
-  private let configuration: StoreConfiguration
-  private let security: PeerNetwork.Security?
+  let configuration: StoreConfiguration
+  let security: PeerNetwork.Security?
   private let log: Logger
-  private let files: DamagedFiles
+  let files: DamagedFiles
   let history: RepairHistory
 
   init(_ configuration: StoreConfiguration, security: PeerNetwork.Security?, log: Logger) {
@@ -40,13 +45,35 @@ struct SelfRepair {
     do { return try await open() } catch {
       guard let damage = error.firstCause(PersistenceError.self), damage.isDamage else { throw error }
       do { try await repair(damage) } catch {
-        throw StartFailure("\(damage); the member can't repair itself: \(error); \(await advice())").caused(by: damage)
+        let advice: String = await advice(for: damage, lacksMajority: error is NoMajority)
+        throw StartFailure("\(damage); the member can't repair itself: \(error); \(advice)").caused(by: damage)
       }
       return try await open()
     }
   }
 
-  private func repair(_ damage: PersistenceError) async throws {
+  /// Puts the files of a stopped member aside whose state the majority has contradicted, so that its next start gets
+  /// the majority's state.
+  ///
+  /// - Returns: a sentence on where the files are, and what the operator should do.
+  func setAside(contradicted failure: ReplicaFailure) async -> String {
+    let warning: String = "may hold the only copy of some writes"
+    do {
+      guard files.folderNames(of: .diverged).count < Self.divergedFolders else {
+        throw StartFailure("\(files.data) has \(Self.divergedFolders) diverged-N folders already")
+      }
+      let kept: [String] = try await repair(PersistenceError(.corrupt, failure.description), as: .diverged)
+      return "its files \(warning), and are kept in \(kept.joined(separator: " and ")); at its next start the member "
+        + "gets the majority's state"
+    } catch {
+      return "its files \(warning), and were left in place (\(error)): move \(files.data) to a safe place, remove the "
+        + "member with 'etcdctl member remove' and add it again"
+    }
+  }
+
+  /// - Returns: the folders that the files were moved to.
+  @discardableResult
+  private func repair(_ damage: PersistenceError, as kind: DamagedFiles.Kind = .damaged) async throws -> [String] {
     if let refusal { throw StartFailure(refusal) }
     let urls: [String] = peerURLs
     guard !urls.isEmpty else { throw StartFailure("it knows no other member") }
@@ -60,26 +87,29 @@ struct SelfRepair {
       throw StartFailure("the cluster doesn't list this member")
     }
     barrier.identity.member = own.id
+    let deleted: [String] = kind == .damaged ? try files.deleteIfDiskIsFull() : []
+    if !deleted.isEmpty { log.warn(.damagedFilesDeleted(deleted)) }
     try history.record(damage)
-    let kept: [String] = try files.putAside()
+    let kept: [String] = try files.putAside(as: kind)
     try files.keepAside(until: barrier)
     log.warning(
-      "repairing this member from its peers; it doesn't vote before it has entry {index}. The damaged files are in {kept}",
+      "repairing this member from its peers; it doesn't lead before it has entry {index}. The old files are in {kept}",
       metadata: ["index": "\(barrier.index)", "kept": "\(kept.joined(separator: " and "))"])
+    return kept
   }
 
-  private func ownMember(among members: [ClusterMember]) -> ClusterMember? {
+  func ownMember(among members: [ClusterMember]) -> ClusterMember? {
     if let owner = files.owner { return members.first { $0.id == owner.member } }
     return members.first { Set($0.peerURLs) == Set(configuration.ownPeerURLs) }
   }
 
-  private func otherMembers(among members: [ClusterMember]) -> [ClusterMember] {
+  func otherMembers(among members: [ClusterMember]) -> [ClusterMember] {
     let own: NodeID? = ownMember(among: members)?.id
     return members.filter { $0.id != own }
   }
 
   /// The other members' peer URLs, from the last saved member list and from the flags.
-  private var peerURLs: [String] {
+  var peerURLs: [String] {
     let known: [String] = otherMembers(among: files.lastPosition?.members ?? []).flatMap(\.peerURLs)
     return known + configuration.otherPeerURLs.filter { !known.contains($0) }
   }
@@ -102,45 +132,10 @@ struct SelfRepair {
         }
       }
       guard mayChange, ContinuousClock.now < deadline else {
-        throw StartFailure("no peer can help, and nothing was changed (\(reasons.joined(separator: "; ")))")
+        let text: String = "no peer can help, and nothing was changed (\(reasons.joined(separator: "; ")))"
+        throw mayChange ? NoMajority(description: text) : StartFailure(text)
       }
       try await Task.sleep(for: Self.retryInterval)
     }
-  }
-
-  // MARK: What an operator can do
-
-  private func advice() async -> String {
-    var members: [ClusterMember] = files.lastPosition?.members ?? []
-    if let (cluster, roster) = try? await PeerInquiry.ask(peerURLs, security: security, isOptional: true),
-      cluster == files.owner?.cluster ?? cluster
-    {
-      members = roster.members
-    }
-    let endpoints: [String] = otherMembers(among: members).filter { !$0.isLearner }.compactMap(\.clientURLs.first)
-    guard !endpoints.isEmpty else {
-      return
-        "restore a backup, or if other members run: 'martlet util repair --data-dir \(files.data) --endpoints OTHERS'"
-    }
-    var words: [String] = [Executable.ownPath ?? "martlet", "util", "repair"]
-    words += ["--data-dir", Disk.realPath(files.data) ?? files.data, "--endpoints", endpoints.joined(separator: ",")]
-    if files.owner == nil, let own = ownMember(among: members) {
-      words += ["--member", String(own.id.rawValue, radix: 16)]
-    }
-    if endpoints.contains(where: { $0.hasPrefix("https:") }) { words += tlsFlags }
-    return "to repair it while a majority runs: " + words.map(\.shellWord).joined(separator: " ")
-  }
-
-  private var tlsFlags: [String] {
-    let (clients, peers): (TLSOptions, TLSOptions) = (configuration.security.clients, configuration.security.peers)
-    if clients.isSelfSigned { return ["--insecure-skip-tls-verify"] }
-    // A peer certificate is also valid as a client certificate; a server certificate may not be.
-    let sharesCA: Bool = peers.hasCertificate && peers.trustedCAFile == clients.trustedCAFile
-    let own: TLSOptions = clients.clientCertificateFile == nil && sharesCA ? peers : clients
-    let files: [(flag: String, path: String?)] = [
-      ("--cacert", clients.trustedCAFile ?? peers.trustedCAFile),
-      ("--cert", own.clientCertificateFile ?? own.certificateFile), ("--key", own.clientKeyFile ?? own.keyFile),
-    ]
-    return files.flatMap { flag, path in path.map { [flag, Disk.realPath($0) ?? $0] } ?? [] }
   }
 }

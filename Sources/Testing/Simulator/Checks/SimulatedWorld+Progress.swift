@@ -1,3 +1,4 @@
+import Persistence
 import Primitives
 import Raft
 import Replica
@@ -26,8 +27,10 @@ extension SimulatedWorld {
   mutating func serveUnderLastingFaults() throws {
     isHealed = true
     let isStar: Bool = random.oneIn(options.memberCount >= 5 ? 2 : 16)
-    // A majority can only be chosen once the membership has settled.
-    if isStar || report.membershipChanges > 0 || !administrator.isIdle || members.contains(where: \.isDamaged) {
+    var isDamaged: Bool = members.contains(where: \.isDamaged)
+    for position in present where !isDamaged { isDamaged = (try? recoverLog(of: position))?.doubtTerm != nil }
+    // A majority can only be chosen once the membership and all doubtful tails have settled.
+    if isStar || report.membershipChanges > 0 || !administrator.isIdle || isDamaged {
       try heal()
       try untilMembershipSettles()
       try waitForAllMembers(toApply: newestCommit)
@@ -113,7 +116,8 @@ extension SimulatedWorld {
   }
 
   func hasApplied(_ member: Int, _ index: LogIndex) -> Bool {
-    members[member].running.map { $0.status.isReady && $0.status.appliedIndex >= index } ?? false
+    guard let status = members[member].running?.status else { return false }
+    return status.isReady && !status.hasDoubtfulTail && status.appliedIndex >= index
   }
 
   /// An operation that a member has yet to serve. Chance alone would take long to try each at each member.

@@ -44,11 +44,14 @@ extension SimulatedWorld {
       try checkChanges(in: append, term: message.term)
     case .voteRequest(let request):
       try noteVote(of: message.from, for: message.from, in: request.candidacy)
+      candidacies[request.candidacy, default: [:]][message.from] = request.lastIndex
+      try checkVote(of: position, forLogEndingAt: request.lastIndex, ownEnd: request.lastIndex)
     case .voteResponse(let vote) where vote.isGranted:
       try noteVote(of: message.from, for: message.to, in: message.term)
       if members[position].hasRottenLog { return }
       let log = try durableLog(of: position)
-      try checkMayVote(position, with: log)
+      try checkVote(
+        of: position, forLogEndingAt: candidacies[message.term]?[message.to] ?? .zero, ownEnd: log.lastIndex)
       let state = log.hardState
       guard state.term > message.term || (state.term == message.term && state.vote == message.to)
       else {
@@ -117,7 +120,10 @@ extension SimulatedWorld {
         if members[position].isDamaged { holders.insert(members[position].id) }
         continue
       }
-      guard log.lastIndex >= status.commitIndex else { continue }
+      guard log.lastIndex >= status.commitIndex else {
+        if members[position].isDamaged, log.doubtTerm != nil || log.isNew { holders.insert(members[position].id) }
+        continue
+      }
       // A follower hears of a commit only as far as its log matches, and may publish that before the leader does.
       let isCoveredByLaterEntry: Bool = status.role != .leader && log.lastTerm == status.term
       // Another's entry may stand there still.

@@ -48,6 +48,7 @@ extension SimulatedWorld {
   /// The administrator looks at the cluster, and asks for what is to be done next.
   mutating func administer() throws {
     schedule.add(.administer, at: delay(100_000_000, isHealed ? 300_000_000 : 1_000_000_000))
+    try overrideDoubts()
     try tellRemoved()
     try leaveJointMembership()
     while let step = administrator.steps.first, isDone(step) {
@@ -171,7 +172,7 @@ extension SimulatedWorld {
 
   /// Draws a change of the members, if none is under way.
   mutating func planChange(_ fault: Swarm.Fault) {
-    guard administrator.isIdle, isWhole, let roster else { return }
+    guard administrator.isIdle, isWhole(apartFromRepairs: true), let roster else { return }
     let voters = roster.filter { !$0.isLearner }
     let learners = roster.filter(\.isLearner)
     let victim = roster[Int(random.below(UInt64(roster.count)))]
@@ -202,7 +203,7 @@ extension SimulatedWorld {
   /// at a time; Raft and its messages know more.) Voters that lose their vote get it back from the leader, one by
   /// one, because the cluster's own list still has them as voters.
   mutating func requestJointMembership() throws {
-    guard isWhole, let leader, let membership = members[leader].running?.core.membership,
+    guard isWhole(apartFromRepairs: false), let leader, let membership = members[leader].running?.core.membership,
       !membership.isJoint
     else { return }
     var steps: [MembershipChange.Step] = []
@@ -247,24 +248,38 @@ extension SimulatedWorld {
 
   /// Whether every member that takes part runs or will run again: what an operator makes sure of before he changes
   /// who takes part, since a smaller membership may need each of its voters.
-  private var isWhole: Bool {
-    members.allSatisfy { !$0.isDamaged && !($0.isGone && $0.isPresent) }
+  ///
+  /// - Parameter apartFromRepairs: whether a repair may be under way. The leader must then refuse what is unsafe.
+  private func isWhole(apartFromRepairs: Bool) -> Bool {
+    members.allSatisfy { !($0.isGone && $0.isPresent) && (!$0.isDamaged || apartFromRepairs && $0.isRepairing) }
   }
 
   /// How many voters' disks may be lost now without losing what they promised together; zero while anything is
   /// changing or missing, because a membership that isn't committed may need each of its voters.
   var losableVoters: Int {
+    present.allSatisfy { members[$0].running != nil && !members[$0].isDamaged } ? minority : 0
+  }
+
+  /// Whether the others have everything that a member's files hold, although some of them may be down. A member that is
+  /// repairing itself may be damaged again.
+  func mayDamage(_ position: Int) -> Bool {
+    present.contains(position) && (!members[position].isDamaged || members[position].isRepairing)
+      && present.count { $0 != position && members[$0].isDamaged } < minority
+  }
+
+  /// The size of the largest minority of the voters; zero unless all members agree on who those are.
+  private var minority: Int {
     guard administrator.isIdle, now >= administrator.uncertainUntil else { return 0 }
-    var membership: Membership?
-    for position in present {
-      guard let running = members[position].running, !members[position].isDamaged else { return 0 }
-      let own = running.core.membership
-      guard !own.isJoint, membership == nil || membership == own else { return 0 }
-      membership = own
-    }
-    guard let membership else { return 0 }
-    let isSettled = present.allSatisfy { membership.contains(members[$0].id) }
-      && membership.members.count == present.count
+    let memberships: [Membership?] = present.map { members[$0].running?.core.membership ?? members[$0].lastMembership }
+    guard case let membership?? = memberships.first, !membership.isJoint, memberships.allSatisfy({ $0 == membership })
+    else { return 0 }
+    let isSettled =
+      present.allSatisfy { membership.contains(members[$0].id) } && membership.members.count == present.count
     return isSettled ? (membership.voters.count - 1) / 2 : 0
   }
+}
+
+extension SimulatedWorld.Member {
+  /// Whether it runs, and has nothing wrong with it but an unfinished repair.
+  fileprivate var isRepairing: Bool { running?.status.isRepairing == true && !hasRottenLog }
 }

@@ -20,7 +20,7 @@ extension SimulatedWorld {
     case .crash: crash(victim)
     case .crashAll: for position in parts { crash(position) }
     case .crashLeader: if let leader { crash(leader) }
-    case .kill: kill(victim)
+    case .kill: random.oneIn(3) ? stop(victim) : kill(victim)
     case .pause: pause(victim)
     case .pauseLeader: if let leader { pause(leader) }
     case .isolate: block(between: [victim], and: parts.filter { $0 != victim })
@@ -52,6 +52,7 @@ extension SimulatedWorld {
       report.transfers += 1
       try pump(leader) { $0.transferLeadership(to: target) }
     }
+    if swarm.has(.misdirect), random.oneIn(2) { members[victim].olderDisk = members[victim].disk.durableImage() }
   }
 
   /// The member that leads in the highest term, as far as is known outside.
@@ -132,11 +133,11 @@ extension SimulatedWorld {
     return work(running.files)
   }
 
-  private mutating func fillDisk(_ position: Int) {
+  mutating func fillDisk(_ position: Int, leaving room: UInt64? = nil) {
     report.diskFaults += 1
     members[position].mayFail = true
     let disk = members[position].disk
-    disk.capacity = disk.usedBytes + random.below(UInt64(swarm.bounds.segmentBytes) * 2)
+    disk.capacity = disk.usedBytes + random.below(room ?? UInt64(swarm.bounds.segmentBytes) * 2)
     schedule.add(.freeDisk(member: position), at: delay(500_000_000, 8_000_000_000))
   }
 }

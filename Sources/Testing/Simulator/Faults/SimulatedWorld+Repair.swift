@@ -30,9 +30,10 @@ extension SimulatedWorld {
     guard case .applied = reply.outcome, let status = members[peer].running?.status else { return true }
     trace("\(name(position)) repairs itself through entry \(status.appliedIndex)")
     let (id, disk): (NodeID, SimulatedDisk) = (members[position].id, members[position].disk)
+    if !isHealed, swarm.has(.fullDisk), random.oneIn(2) { fillDisk(position, leaving: disk.usedBytes + (64 << 10)) }
     if !isHealed, random.oneIn(3) { disk.failPower(after: Int(random.below(60))) }
     let files: DamagedFiles = damagedFiles(of: position)
-    if (try? files.putAside()) != nil {
+    if (try? files.deleteIfDiskIsFull()) != nil, (try? files.putAside()) != nil {
       try? files.keepAside(until: ClusterPosition(ClusterIdentity(cluster: cluster, member: id), status))
     }
     disk.crash()
@@ -45,16 +46,32 @@ extension SimulatedWorld {
     if !isHealed, random.oneIn(2), let leader {
       schedule.add(.crash(member: leader, life: members[leader].life), at: delay(1_000_000, 200_000_000))
     }
+    if !isHealed, let change = [.removeMember, .replaceMember, .addMember].first(where: swarm.has), random.oneIn(2) {
+      schedule.add(.changeMembers(change), at: delay(50_000_000, 100_000_000))
+    }
     return true
   }
 
-  /// A member votes only while its disk has all that it may have acknowledged before a repair.
-  func checkMayVote(_ position: Int, with log: RecoveredLog) throws {
-    guard log.lastIndex < members[position].repairIndex else { return }
+  /// A member whose log has lost entries votes only for a candidate that has them, which may be the member itself.
+  func checkVote(of position: Int, forLogEndingAt candidateEnd: LogIndex, ownEnd: LogIndex) throws {
+    let lost: LogIndex = max(members[position].repairIndex, members[position].damagedCommit)
+    guard max(candidateEnd, ownEnd) < lost else { return }
     throw Violation(
-      "member \(members[position].id) votes with a log that ends at \(log.lastIndex), but it lost one that may have "
-        + "reached \(members[position].repairIndex)", now)
+      "member \(members[position].id) votes for a log that ends at \(candidateEnd), but lost one that reached \(lost)",
+      now)
   }
+
+  /// Leaves a follower in the midst of a repair: it has a barrier, but hears nothing from the leader.
+  mutating func beginRepair(of position: Int, cutOffFrom leader: Int) throws {
+    guard mayDamage(position), !replacesDamagedMembers else { return }
+    blocked[nextPartition] = [(leader, position)]
+    nextPartition += 1
+    rotAllSnapshots(position)
+    try wait(for: "\(name(position)) to begin its repair") { $0.members[position].running != nil }
+  }
+
+  /// Some operators replace a damaged member instead of letting it repair itself.
+  var replacesDamagedMembers: Bool { report.seed % 5 == 0 }
 
   /// Members whose logs rotted while they ran have replaced the damage by now, and start without help.
   mutating func checkScrubs() throws {

@@ -56,7 +56,7 @@ struct Swarm: Sendable {
     case crashLeader
     /// The leader dies, and two of the others can't hear each other: both ask the rest for votes at one moment.
     case duel
-    /// The process dies and the machine lives: nothing written is lost.
+    /// The process dies or is stopped, and the machine lives: nothing written is lost.
     case kill
     /// A member stands still for a while (SIGSTOP, a hypervisor's pause), and then goes on.
     case pause
@@ -80,7 +80,7 @@ struct Swarm: Sendable {
     /// Bytes of the log, or of every snapshot, rot on a stopped member, which may then refuse to start.
     case rotLog
     case rotSnapshots
-    /// Sectors of the log lie where they don't belong: writes that went astray.
+    /// Sectors of the log are misplaced, zeroed or garbled, or its files are truncated, deleted or older copies.
     case misdirect
     /// All that a member had on disk is gone.
     case loseDisk

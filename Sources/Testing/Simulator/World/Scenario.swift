@@ -41,6 +41,8 @@ public enum Scenario: String, CaseIterable, Sendable {
   case rotWithSmallSegments = "rot-with-small-segments"
   case damagedLog = "damaged-log"
   case repairs
+  /// The end of a log is damaged while another member is behind.
+  case damagedTails = "damaged-tails"
   /// Many clients write, so that the quota fills between two compactions.
   case fullQuota = "full-quota"
 
@@ -134,6 +136,7 @@ public enum Scenario: String, CaseIterable, Sendable {
       adjust { ($0.bounds.segmentBytes, $0.bounds.snapshotCount) = (4 << 10, 100) }
     case .damagedLog: options.required = [.rotLog, .misdirect]
     case .repairs: adjust { $0.weights = [(.rotSnapshots, 1)] }
+    case .damagedTails: adjust { $0.weights = [(.rotLog, 1)] }
     case .fullQuota:
       options.clientCount = 32
       options.faultyTime = .seconds(60)

@@ -26,8 +26,7 @@ extension SimulatedWorld {
         budget: memoryBudget(of: position))
     } catch {
       if members[position].isDamaged, error.firstCause(PersistenceError.self)?.isDamage == true {
-        // Some operators replace the member instead.
-        return report.seed % 5 == 0 ? lose(position, because: "\(error)") : try askForRepair(position)
+        return replacesDamagedMembers ? lose(position, because: "\(error)") : try askForRepair(position)
       }
       guard members[position].mayFail, !isHealed || members[position].disk.capacity != .max else {
         throw Violation("member \(members[position].id) can't read its own files: \(error)", now)
@@ -42,7 +41,10 @@ extension SimulatedWorld {
     if members[position].isDamaged || recovered.logEntries == 0 {
       members[position].oldestUsable = newestSnapshot(of: position) ?? ""
     }
-    members[position].isDamaged = recovered.isRepairing
+    members[position].isDamaged = recovered.isRepairing || members[position].isDamaged && recovered.hasDoubtfulTail
+    members[position].hasLostPower = false
+    if recovered.droppedTail != nil { report.doubtfulTails += 1 }
+    if swarm.has(.misdirect) { members[position].olderDisk = members[position].disk.durableImage() }
     let roster = recovered.roster
     // What the product's start says: it was removed, and knows it.
     if roster.removed.contains(identity.member) { return try stopped(position, .removed) }
@@ -102,7 +104,7 @@ extension SimulatedWorld {
       switch step {
       case .writeLog(let job):
         running.logJob = job
-        schedule.add(.logDone(member: position, life: life, job: job), at: diskDelay(position))
+        schedule.add(.logDone(member: position, life: life, job: job), at: diskDelay(position, for: job))
       case .send(let messages):
         for (to, message) in messages {
           try checkPromise(in: message, from: position)
@@ -160,10 +162,10 @@ extension SimulatedWorld {
       report.truncations += 1
       trace("\(name(position))'s log is cut back from \(last.lastIndex) to \(status.lastIndex)")
     }
-    if last.isRepairing, !status.isRepairing {
-      members[position].isDamaged = false
-      report.repairs += 1
+    if last.isRepairing || last.hasDoubtfulTail, !status.isRepairing, !status.hasDoubtfulTail {
+      members[position].isDamaged = members[position].hasRottenLog
     }
+    if last.isRepairing, !status.isRepairing { report.repairs += 1 }
     report.damagedFiles += Int(status.counters.damagedFiles - last.counters.damagedFiles)
     report.valueReads += (status.memory?.fileReads ?? 0) - (last.memory?.fileReads ?? 0)
     report.snapshots += Int(status.counters.snapshotsTaken - last.counters.snapshotsTaken)
@@ -176,8 +178,11 @@ extension SimulatedWorld {
     }
   }
 
-  private mutating func diskDelay(_ position: Int) -> Instant {
-    if let time = lasting?.machines[position]?.syncTime { return now.advanced(byNanoseconds: time) }
+  private mutating func diskDelay(_ position: Int, for job: DiskJob) -> Instant {
+    if let time = lasting?.machines[position]?.syncTime {
+      let syncs: Int = job.operations.count { if case .syncData = $0 { true } else { false } }
+      return now.advanced(byNanoseconds: time * UInt64(syncs))
+    }
     // Stalls stay below Raft's own patience with its disk, so that they cost no more than time.
     if !isHealed, let odds = swarm.stallOneIn, random.oneIn(odds) {
       return delay(20_000_000, swarm.longestStall)
@@ -205,7 +210,7 @@ extension SimulatedWorld {
     if random.oneIn(2) {
       crash(position)
     } else {
-      kill(position)
+      stop(position)
     }
   }
 
@@ -223,7 +228,19 @@ extension SimulatedWorld {
       _ = running.files.perform(job)
     }
     disk.crash()
+    members[position].hasLostPower = true
+    if running.logJob == nil, !isHealed, random.oneIn(4) { tearNextWrite(of: position) }
     end(position, downFor)
+  }
+
+  /// The process ends in order, after the write that is under way.
+  mutating func stop(_ position: Int) {
+    guard let running = members[position].running else { return }
+    trace("\(name(position)) is stopped")
+    if let job = running.logJob { _ = running.files.perform(job) }
+    try? running.files.close()
+    members[position].disk.killProcess()
+    end(position, 20_000_000...1_000_000_000)
   }
 
   /// The process dies; what it had written stays, and a write under way gets through in part.
@@ -240,6 +257,8 @@ extension SimulatedWorld {
   }
 
   mutating func end(_ position: Int, _ downFor: ClosedRange<UInt64>) {
+    members[position].lastCommit = members[position].running?.status.commitIndex ?? .zero
+    members[position].lastMembership = members[position].running?.core.takeMembership()
     members[position].running = nil
     members[position].pausedUntil = .origin
     abandonOperations(at: position)

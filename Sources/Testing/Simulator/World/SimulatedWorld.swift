@@ -54,6 +54,14 @@ public struct SimulatedWorld {
     /// The token of the barrier that it waits for, and the index of the last one that it got.
     var barrierToken: UInt64?
     var repairIndex: LogIndex = .zero
+    /// The committed entries that its log held when it was last damaged.
+    var damagedCommit: LogIndex = .zero
+    /// How its last life ended, and what it knew then.
+    var hasLostPower: Bool = false
+    var lastCommit: LogIndex = .zero
+    var lastMembership: Membership?
+    /// Its disk as it was at its last start or fault.
+    var olderDisk: SimulatedDisk?
     var disk: SimulatedDisk
     var clock: SimulatedClock
     /// Nil while it is down.
@@ -125,9 +133,11 @@ public struct SimulatedWorld {
     case fault
     case crash(member: Int, life: Int)
     case restart(member: Int)
+    case damageTail(member: Int)
     case heal(partition: Int)
     case freeDisk(member: Int)
     case administer
+    case changeMembers(Swarm.Fault)
     case jointMembership
     case backup
   }
@@ -188,6 +198,8 @@ public struct SimulatedWorld {
   var newestCommit = LogIndex.zero
   /// For whom each member voted, by term.
   var votes: [Term: [NodeID: NodeID]] = [:]
+  /// The last entry of each candidate's log, by term.
+  var candidacies: [Term: [NodeID: LogIndex]] = [:]
   /// The next client operation's number, which also makes its value unlike any other.
   var nextOperation: UInt64 = 1
 
@@ -327,6 +339,8 @@ public struct SimulatedWorld {
       if !isHealed, isAlive(member, life) { crash(member, downFor: 1_000_000...30_000_000) }
     case .restart(let member):
       if members[member].running == nil, !members[member].isGone { try start(member) }
+    case .damageTail(let member):
+      if !isHealed { try damageTail(of: member) }
     case .heal(let partition):
       blocked[partition] = nil
       clogged[partition] = nil
@@ -334,6 +348,8 @@ public struct SimulatedWorld {
       members[member].disk.capacity = .max
     case .administer:
       try administer()
+    case .changeMembers(let change):
+      if !isHealed { planChange(change) }
     case .jointMembership:
       if !isHealed { try requestJointMembership() }
     case .backup:

@@ -61,6 +61,8 @@ public struct SimulationReport: Sendable {
   /// Members that got their data back from their peers, and damaged files that members replaced from their own state.
   public var repairs: Int = 0
   public var damagedFiles: Int = 0
+  /// Starts that dropped a torn or damaged write.
+  public var doubtfulTails: Int = 0
   /// Members added, promoted and removed.
   public var membershipChanges = 0
   /// Terms that had a leader.
@@ -93,7 +95,7 @@ extension SimulationReport {
       \.membersLost, \.membershipChanges, \.leaders,
       \.transfers, \.snapshots, \.snapshotsInstalled, \.truncations,
       \.compactions, \.watchStreams, \.watchEvents, \.operations, \.failed, \.unknown,
-      \.undecided, \.valueReads, \.repairs, \.damagedFiles,
+      \.undecided, \.valueReads, \.repairs, \.damagedFiles, \.doubtfulTails,
     ]
   }
 

@@ -11,7 +11,7 @@ struct MemberFiles {
 
   // MARK: Damage
 
-  /// Damages the newest segment before its last whole batch. Damage to that batch would pass for a torn write.
+  /// Damages the newest segment before its last whole batch, which the member may not have acknowledged.
   ///
   /// - Returns: the place, or nil if the segment has too few batches yet.
   func damageLog(_ random: inout RandomSource) throws -> String? {

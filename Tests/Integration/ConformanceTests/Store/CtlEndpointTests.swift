@@ -37,6 +37,8 @@ extension StoreConformance.CtlCommands {
     #expect(health.status == 1 && health.output.isEmpty)
     #expect(
       health.errors.contains("\(nobody) is unhealthy: failed to commit proposal: context deadline exceeded\n"))
+    let get = try ctl(nobody, flags + ["get", "a"])
+    #expect(get.errors.contains("can't connect to \(nobody): connection refused"), "\(get.errors)")
     let none = try ctl("", ["get", "a"])
     #expect(none.status == 2 && none.errors == "Error: etcdclient: no available endpoints\n")
   }

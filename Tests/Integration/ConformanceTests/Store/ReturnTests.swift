@@ -59,7 +59,7 @@ extension StoreConformance {
       #expect(theirs.status == 0, "\(theirs.errors)")
       #expect(theirs.output.contains(#""revision":45,"totalKey":4010,"#), "\(theirs.output)")
       let ours = try Peers.martlet!.run(["util", "snapshot", "status", file, "-w", "json"])
-      #expect(ours.output == theirs.output)
+      #expect(ours.output == theirs.output.replacing("}", with: #","version":""}"#))
     }
   }
 }

@@ -82,6 +82,63 @@ extension StoreConformance {
       try expectAllKeys(cluster)
     }
 
+    /// Flips a bit of the last value in the first member's log.
+    private func damageTail(in cluster: StoreCluster) throws {
+      let file = URL(filePath: "\(cluster.dataDirectory(of: 0))/wal/0000000000000001.wal")
+      var bytes = try Data(contentsOf: file)
+      bytes[try #require(bytes.range(of: Data("vvvv".utf8), options: .backwards)).lowerBound] ^= 1
+      try bytes.write(to: file)
+    }
+
+    private func expectExit(_ cluster: StoreCluster, saying words: String) {
+      #expect(waitUntil(seconds: 20) { cluster.members[0].process?.isRunning == false })
+      #expect(cluster.log(of: 0).contains(words), "\(cluster.log(of: 0))")
+    }
+
+    @Test("A lone member refuses a damaged tail after a stop, and drops one after a power loss, keeping the bytes")
+    func loneTail() throws {
+      let cluster = try filled(members: 1)
+      let mark = URL(filePath: "\(cluster.dataDirectory(of: 0))/wal/high-water-mark")
+      let markAtPowerLoss = try Data(contentsOf: mark)
+      try ctl(cluster)(["put", "last", "vvvv"])
+      cluster.stop(0)
+      try damageTail(in: cluster)
+      #expect(try Peers.martlet!.run(["util", "verify", "--data-dir", cluster.dataDirectory(of: 0)]).status == 1)
+      try cluster.start(0)
+      expectExit(cluster, saying: "delete \(mark.path) and start the member again")
+      try markAtPowerLoss.write(to: mark)
+      try cluster.start(0)
+      try expectAllKeys(cluster)
+      #expect(cluster.log(of: 0).contains("acknowledged writes are lost") && exists("wal/dropped-tail-1", in: cluster))
+    }
+
+    @Test("With two members, the printed remedy works") func twoMembers() throws {
+      let cluster = try filled(members: 2)
+      for index in [0, 1] { cluster.stop(index) }
+      try damageTail(in: cluster)
+      try cluster.start(0, flags: ["--auto-repair=false"])
+      expectExit(cluster, saying: "--force-new-cluster")
+      let command = try #require(cluster.log(of: 0).firstMatch(of: /this one with: (.*)/)).1
+      try cluster.start(1, flags: ["--force-new-cluster"])
+      #expect(
+        waitUntil(seconds: 20) {
+          Loopback.get(port: cluster.members[1].clientPort, path: "/health")?.contains("true") == true
+        })
+      let outcome = try Program(path: "/bin/sh").run(["-c", String(command)], seconds: 30)
+      #expect(outcome.status == 0, "\(outcome)")
+      try cluster.start(0)
+      try expectAllKeys(cluster)
+    }
+
+    @Test("A member refuses a copy of another member's data directory") func copiedDirectory() throws {
+      let cluster = try filled(members: 2)
+      for index in [0, 1] { cluster.kill(index) }
+      try FileManager.default.removeItem(atPath: cluster.dataDirectory(of: 0))
+      try FileManager.default.copyItem(atPath: cluster.dataDirectory(of: 1), toPath: cluster.dataDirectory(of: 0))
+      try cluster.start(0)
+      expectExit(cluster, saying: "A copy of another member's directory")
+    }
+
     @Test("The scrub saves a lone member from damage that would stop its next start", arguments: ["wal", "snap"])
     func scrub(folder: String) throws {
       let cluster = try filled(members: 1, flags: ["--scrub-interval=1s"])

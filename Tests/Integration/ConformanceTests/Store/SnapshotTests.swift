@@ -106,8 +106,10 @@ extension StoreConformance {
         let arguments = ["--write-out=\(format)", "snapshot", "status", file]
         let expected = try Peers.etcdctl!.run(arguments, environment: ["ETCDCTL_API": "3"])
         #expect(expected.status == 0)
+        // From 3.6 on, etcd's JSON has the storage version too.
+        let output = expected.output.replacing("}", with: #","version":""}"#)
         for program in ["ctl", "util"] {
-          #expect(try Peers.martlet!.run([program] + arguments).output == expected.output, "\(program) \(format)")
+          #expect(try Peers.martlet!.run([program] + arguments).output == output, "\(program) \(format)")
         }
       }
       // As a copy of a member's own file is.

@@ -37,9 +37,9 @@ struct ClusterChanges {
     let command: ClusterCommand
     let origin: Origin
     let deadline: Instant
-    /// The number and time of the ping that checks which members are reachable. A quorum of the membership after the
-    /// change must respond.
-    var ping: (number: UInt64, sentAt: Instant)?
+    /// The number and time of the ping that checks which members are reachable, and the commit index at that time. A
+    /// quorum of the membership after the change must respond.
+    var ping: (number: UInt64, sentAt: Instant, commit: LogIndex)?
 
     func refuse(_ error: ReplicaError, into effects: inout Effects) {
       switch origin {

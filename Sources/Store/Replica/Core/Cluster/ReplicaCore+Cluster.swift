@@ -72,9 +72,13 @@ extension ReplicaCore {
     if settings.checksReconfiguration {
       if !check.hasEnoughStarted(for: command) { return .refused(.notEnoughStartedMembers) }
       if let quorum = check.quorumLeft(by: command) {
-        let ping = changes.queued[0].ping ?? (raft.pingPeers(), now)
+        let ping = changes.queued[0].ping ?? (raft.pingPeers(), now, raft.commit)
         changes.queued[0].ping = ping
-        let answered = raft.peersThatAnswered(ping: ping.number) + [identity.member]
+        var answered = raft.peersThatAnswered(ping: ping.number) + [identity.member]
+        if case .removeMember = command {
+          // A member that is repairing itself answers too, but can't stand in for the copy that is being removed.
+          for peer in check.peers where peer.match < ping.commit { answered.removeAll { $0 == peer.id } }
+        }
         if quorum.members.count(where: answered.contains) < quorum.size {
           return now >= ping.sentAt.advanced(by: settings.electionTimeout) ? .refused(.unhealthy) : .undecided
         }
@@ -190,7 +194,7 @@ extension ReplicaFailure {
   /// Not a failure of the member: an operator took it out of the cluster.
   public static let removed = ReplicaFailure(
     "the member has been permanently removed from the cluster; to use this machine again, add it as a new "
-      + "member and start it with an empty data directory", isRemoval: true)
+      + "member and start it with a new data directory", isRemoval: true)
 
   private init(_ description: String, isRemoval: Bool) {
     self.init(description)

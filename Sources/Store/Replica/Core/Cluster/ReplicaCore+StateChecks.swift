@@ -89,11 +89,11 @@ extension ReplicaCore {
   }
 
   private mutating func failDiverged(_ own: StateAgreement.Mark, lastAgreed: Revision) {
-    fail(
-      ReplicaFailure(
-        "this member's state differs from the majority's at revision \(own.revision) (log index "
-          + "\(own.index)); they last agreed at revision \(lastAgreed). It stops to avoid serving corrupt "
-          + "data: remove it with 'etcdctl member remove', empty its data directory and add it again"))
+    var failure: ReplicaFailure = ReplicaFailure(
+      "this member's state differs from the majority's at revision \(own.revision) (log index \(own.index)); they last "
+        + "agreed at revision \(lastAgreed). It stops to avoid serving corrupt data")
+    failure.isDivergence = true
+    fail(failure)
   }
 
   private mutating func raiseCorruption() {

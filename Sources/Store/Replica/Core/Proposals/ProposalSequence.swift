@@ -6,12 +6,16 @@ import Raft
 /// the member finds its clients again when it applies the entry.
 struct ProposalSequence {
   private let member: NodeID
+  private let first: UInt64
   private var next: UInt64
 
   init(member: NodeID, first: UInt64) {
     self.member = member
-    next = first
+    (self.first, next) = (first, first)
   }
+
+  /// Whether a number was given out since the member started.
+  func hasIssued(_ number: UInt64) -> Bool { number &- first < next &- first }
 
   /// The header of an entry with `count` commands.
   mutating func header(count: Int) -> CommandBatch.Header {

@@ -26,6 +26,7 @@ extension ReplicaCore {
 
   mutating func snapshotStored(_ stored: SnapshotStored, from peer: NodeID) {
     if let failure = stored.failure {
+      if stored.isDiskFull { repair.lacksRoom = true }
       effects.warnings.append(
         ReplicaWarning("a snapshot from {peer} can't be used: {error}", ["peer": peer, "error": failure]))
       effects.sends.append((peer, .snapshotProgress(index: stored.index, offset: 0, accepted: false)))

@@ -73,6 +73,7 @@ extension ReplicaCore {
     case .spillRoom(let bytes): spillRoomMeasured(bytes)
     case .scrubbed(let scrub, let failure): scrubbed(scrub, failure: failure)
     case .membersSaved(let isSaved): membersSaved(isSaved)
+    case .damagedFilesDeleted(let folders): damagedFilesDeleted(folders)
     case .purged, .noted:
       break
     }

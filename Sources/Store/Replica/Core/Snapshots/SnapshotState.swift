@@ -207,6 +207,7 @@ public struct SnapshotStored: Sendable {
   public var file: SnapshotFile?
   /// Why it can't be used; the leader starts again from the beginning.
   public var failure: String?
+  public var isDiskFull: Bool = false
 }
 
 /// A snapshot, verified and turned into a state machine.

@@ -1,0 +1,127 @@
+import EtcdWire
+import MVCC
+import Persistence
+import Primitives
+import Raft
+import SimulatedStorage
+import Testing
+
+@testable import Replica
+
+/// Members that have lost a tail, a file or everything.
+@Suite struct RepairTests {
+  private static let markPath = WriteAheadLog.highWaterMarkPath(in: "/data/wal")
+
+  private let cluster: CoreCluster
+  private let leader: Int
+  private let victim: Int
+  private let third: Int
+
+  init() throws {
+    var settings = ReplicaSettings()
+    settings.scrubInterval = .seconds(1)
+    cluster = try CoreCluster(members: 3, settings: settings)
+    cluster.tick(60)
+    leader = try #require(cluster.leader)
+    (victim, third) = ((leader + 1) % 3, (leader + 2) % 3)
+  }
+
+  /// Restarts the victim without a put that it has acknowledged, as after a power loss that damaged its tail.
+  private func loseLastPut() throws {
+    let mark = try #require(cluster.devices[victim].contents(of: Self.markPath))
+    let end = Int(cluster.cores[victim].wal.bytesInUse)
+    cluster.put(at: leader, answering: RecordingSink())
+    try cluster.restart(victim) { disk in
+      disk.overwrite(Self.markPath, with: mark)
+      disk.flipBit("/data/wal/0000000000000001.wal", at: end)
+    }
+    try #require(cluster.cores[victim].currentStatus().hasDoubtfulTail)
+  }
+
+  /// Puts the victim's files aside behind a barrier, and restarts it.
+  private func beginRepair(then adjust: (SimulatedDisk) -> Void = { _ in }) throws {
+    cluster.isolated = [victim]
+    cluster.act(leader) { $0.submit(ClusterPosition.barrier(token: 1, sink: RecordingSink())) }
+    let barrier = ClusterPosition(cluster.cores[victim].identity, cluster.cores[leader].currentStatus())
+    try cluster.restart(victim) { disk in
+      let files = DamagedFiles(data: "/data", log: "/data/wal", fileSystem: disk)
+      _ = try files.putAside()
+      try files.keepAside(until: barrier)
+      adjust(disk)
+    }
+    cluster.isolated = []
+  }
+
+  private var keepsDamagedFiles: Bool { cluster.devices[victim].paths.contains { $0.contains("damaged-0") } }
+
+  @Test func anIdleLeaderSettlesADoubtfulTailWithoutAnElection() throws {
+    let term = cluster.cores[leader].raft.term
+    try loseLastPut()
+    cluster.tick(10)
+    #expect(cluster.cores[victim].raft.term == term && cluster.cores[victim].view.revision == Revision(2))
+    try cluster.restart(victim) { $0.crash() }
+    #expect(!cluster.cores[victim].currentStatus().hasDoubtfulTail)
+    cluster.isolated = [leader]
+    cluster.tick(40)
+    #expect(cluster.leader != leader)
+  }
+
+  @Test func aMemberInDoubtSaysWhomItWaitsFor() throws {
+    try loseLastPut()
+    cluster.isolated = [leader]
+    cluster.tick(120)
+    #expect(cluster.leader == nil && cluster.warnings.contains { $0.contains("doesn't vote until it hears from") })
+    #expect(cluster.cores[victim].raft.awaitedVoters == [cluster.cores[leader].identity.member])
+  }
+
+  @Test func noSoundMemberIsRemovedUntilTheRepairHasEnded() throws {
+    try beginRepair()
+    let victimID = cluster.cores[victim].identity.member
+    cluster.isLost = {
+      if case .raft(let message) = $0, case .append = message.body { message.to == victimID } else { false }
+    }
+    func remove() -> String {
+      let sink = RecordingSink()
+      let command = ClusterCommand.removeMember(cluster.cores[third].identity.member)
+      cluster.act(leader) { $0.change(command, token: 1, sink: sink) }
+      cluster.tick(12)
+      return "\(sink.replies.map(\.outcome))"
+    }
+    #expect(remove() == "\([Reply.Outcome.failed(.unhealthy)])")
+    cluster.isLost = { _ in false }
+    cluster.tick(10)
+    #expect(remove() == "\([Reply.Outcome.done])")
+  }
+
+  @Test(arguments: [true, false]) func damagedFilesGoOnlyIfTheDiskNeedsTheirRoom(isTight: Bool) throws {
+    try beginRepair { if isTight { $0.capacity = $0.usedBytes * 5 / 4 } }
+    cluster.tick(20)
+    #expect(cluster.cores[victim].hasCaughtUp && keepsDamagedFiles != isTight)
+    #expect(cluster.warnings.contains { $0.contains("deleted the damaged files") } == isTight)
+  }
+
+  @Test func damagedFilesGoWhenTheDiskFillsDuringTheRepair() throws {
+    try beginRepair()
+    cluster.devices[victim].capacity = cluster.devices[victim].usedBytes
+    cluster.isLost = { if case .raft(let message) = $0, case .readResponse = message.body { true } else { false } }
+    cluster.tick(20)
+    #expect(!keepsDamagedFiles && !cluster.cores[victim].wal.isDiskFull)
+  }
+
+  @Test func oneDeletionOfAllLogFilesIsOneRepair() throws {
+    let value = [UInt8](repeating: 7, count: 6 << 10)
+    for _ in 0..<8 {
+      let batch = ProposalBatch.one(.put, sink: RecordingSink()) { body in
+        value.withUnsafeBytes { body.append(field: 1, bytes: $0) }
+      }
+      cluster.act(leader) { $0.submit(batch) }
+    }
+    let disk = cluster.devices[victim]
+    try disk.perform(disk.paths.filter { $0.hasPrefix("/data/wal/") }.map { .remove(path: $0) })
+    cluster.tick(400)
+    #expect(cluster.recordedRepairs == 1 && disk.contents(of: Self.markPath)?.isEmpty == false)
+    try cluster.restart(victim) { $0.crash() }
+    cluster.tick(10)
+    #expect(cluster.cores[victim].view.revision == Revision(9))
+  }
+}
