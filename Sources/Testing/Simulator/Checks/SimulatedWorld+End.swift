@@ -80,8 +80,11 @@ extension SimulatedWorld {
     guard followers.count >= 2 else { return }
     // The worst minority: the leader and its first successors.
     let silent: [Int] = [old] + followers.suffix(followers.count / 2 - 1)
-    // The remaining majority may need the vote of a member that is repairing itself.
-    if options.hasFaults, swarm.has(.rotSnapshots) { try beginRepair(of: followers[0], cutOffFrom: old) }
+    // The remaining majority may need the vote of a member that is repairing itself. Among five, another member lacks
+    // that repair's barrier, and must not get the vote.
+    if options.hasFaults, swarm.has(.rotSnapshots) {
+      try beginRepair(of: followers[0], cuttingOff: Array(followers.prefix(followers.count / 2)), from: old)
+    }
     blocked[nextPartition] = silent.flatMap { from in members.indices.map { (from, $0) } }
     let deadline: Instant = now.advanced(by: options.settleTime)
     while leader.map(silent.contains) ?? true {

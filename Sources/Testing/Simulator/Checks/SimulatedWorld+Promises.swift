@@ -46,6 +46,11 @@ extension SimulatedWorld {
       try noteVote(of: message.from, for: message.from, in: request.candidacy)
       candidacies[request.candidacy, default: [:]][message.from] = request.lastIndex
       try checkVote(of: position, forLogEndingAt: request.lastIndex, ownEnd: request.lastIndex)
+    case .preVoteRequest(let request):
+      members[position].longestReport = max(members[position].longestReport, request.lastIndex)
+    case .preVoteResponse(let vote) where vote.isGranted && members[position].isDamaged:
+      let candidate: Member? = members.first { $0.id == message.to }
+      try checkVote(of: position, forLogEndingAt: candidate?.longestReport ?? .zero, ownEnd: lastIndex(of: position))
     case .voteResponse(let vote) where vote.isGranted:
       try noteVote(of: message.from, for: message.to, in: message.term)
       if members[position].hasRottenLog { return }
@@ -81,6 +86,8 @@ extension SimulatedWorld {
       break
     }
   }
+
+  private func lastIndex(of position: Int) -> LogIndex { members[position].running?.core.lastEntry.index ?? .zero }
 
   /// Nobody votes twice in a term, not even after a crash.
   private mutating func noteVote(of voter: NodeID, for candidate: NodeID, in term: Term) throws {

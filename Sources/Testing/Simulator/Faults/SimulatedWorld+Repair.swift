@@ -62,9 +62,9 @@ extension SimulatedWorld {
   }
 
   /// Leaves a follower in the midst of a repair: it has a barrier, but hears nothing from the leader.
-  mutating func beginRepair(of position: Int, cutOffFrom leader: Int) throws {
+  mutating func beginRepair(of position: Int, cuttingOff followers: [Int], from leader: Int) throws {
     guard mayDamage(position), !replacesDamagedMembers else { return }
-    blocked[nextPartition] = [(leader, position)]
+    blocked[nextPartition] = followers.map { (leader, $0) }
     nextPartition += 1
     rotAllSnapshots(position)
     try wait(for: "\(name(position)) to begin its repair") { $0.members[position].running != nil }

@@ -56,6 +56,8 @@ public struct SimulatedWorld {
     var repairIndex: LogIndex = .zero
     /// The committed entries that its log held when it was last damaged.
     var damagedCommit: LogIndex = .zero
+    /// The highest last index that any of its pre-vote requests has named.
+    var longestReport: LogIndex = .zero
     /// How its last life ended, and what it knew then.
     var hasLostPower: Bool = false
     var lastCommit: LogIndex = .zero
