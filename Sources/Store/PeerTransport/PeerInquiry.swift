@@ -1,3 +1,4 @@
+import Glibc
 import NIOCore
 import NIOPosix
 import Primitives
@@ -101,6 +102,10 @@ public enum PeerInquiry {
         }
         .connect(host: address.host, port: address.port).get()
       channel.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
+    } catch let error as NIOConnectionError {
+      let number: CInt? = (error.connectionErrors.last?.error as? IOError)?.errnoCode
+      let reason: String? = number.map { String(cString: strerror($0)).lowercased() }
+      promise.fail(PeerNetworkError(error.connectionErrors.isEmpty ? "the host has no address" : reason ?? "no answer"))
     } catch {
       promise.fail(error)
     }

@@ -133,7 +133,13 @@ def inflict(victim, name, harm, offset, library):
     return {}
 
 
-def judge(members, environment, name, written):
+def may_refuse(victim, name, harm, offset):
+    """A lone member needs no single file but its segments, and no block of those that it hasn't written."""
+    block = (victim.copy("saved") / name).read_bytes()[offset // BLOCK * BLOCK:][:BLOCK]
+    return name.suffix == ".wal" and (any(block) or harm not in ("bit", "zeros", "read error"))
+
+
+def judge(members, environment, name, written, is_refusal_allowed):
     """Starts the damaged member, and returns the outcome."""
     victim, others = members[0], members[1:]
     victim.start(**environment)
@@ -149,8 +155,8 @@ def judge(members, environment, name, written):
 
     outcome = wait_until(lambda: f"a sign of {victim.name}: {victim.log.read_text()}", first_sign, 30, interval=0.02)
     if outcome == "refusal":
-        if others or victim.process.returncode != 1 or str((victim.data / name).parent) not in victim.log.read_text():
-            raise Failure(f"a refusal without a cause, or in spite of sound peers: {victim.log.read_text()}")
+        if not is_refusal_allowed or victim.process.returncode != 1 or str((victim.data / name).parent) not in victim.log.read_text():
+            raise Failure(f"a refusal without a cause, or without need: {victim.log.read_text()}")
         return outcome
     for holder in others[:1]:
         holder.start()
@@ -179,8 +185,9 @@ def sweep(program, count, stride):
             for name, harm, offset in harms(members[0], stride):
                 for member in members:
                     member.put_back()
+                environment = inflict(members[0], name, harm, offset, library)
                 try:
-                    outcomes[judge(members, inflict(members[0], name, harm, offset, library), name, written)] += 1
+                    outcomes[judge(members, environment, name, written, count == 1 and may_refuse(members[0], name, harm, offset))] += 1
                 except Failure as failure:
                     outcomes["failure"] += 1
                     print(f"FAILED: {harm} in {name} at {offset}: {failure}", flush=True)

@@ -14,9 +14,9 @@ extension SimulatedWorld {
 
   /// Checks that the state stays within `MemoryBudget.overflowBytes`. Buffers use the rest of the budget, so the kernel
   /// would kill a member with more. A starting member has no buffers yet, and applies up to `startLogBytes` before it
-  /// frees compacted data.
+  /// frees compacted data. That includes the turn in which it catches up with its leader.
   func checkMemoryLimit(_ status: ReplicaStatus, of position: Int) throws {
-    let eighths: Int = status.isReady ? 5 : 8
+    let eighths: Int = status.isReady && members[position].running?.status.isReady == true ? 5 : 8
     guard let memory = status.memory, memory.residentBytes > memory.residentLimitBytes / 4 * eighths else { return }
     throw Violation("member \(members[position].id) is killed for holding \(memory.residentBytes) bytes", now)
   }

@@ -112,6 +112,14 @@ extension StoreConformance {
       #expect(cluster.log(of: 0).contains("acknowledged writes are lost") && exists("wal/dropped-tail-1", in: cluster))
     }
 
+    @Test("A lone member starts without its founding snapshot") func foundingSnapshot() throws {
+      let cluster = try filled(members: 1)
+      cluster.stop(0)
+      try damage("snap", at: 80, in: cluster)
+      try cluster.start(0)
+      try expectAllKeys(cluster)
+    }
+
     @Test("With two members, the printed remedy works") func twoMembers() throws {
       let cluster = try filled(members: 2)
       for index in [0, 1] { cluster.stop(index) }
