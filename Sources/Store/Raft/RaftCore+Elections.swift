@@ -108,6 +108,7 @@ extension RaftCore {
     for position in peers.indices where peers[position].isVoter || peers[position].isOutgoingVoter {
       sendPreVoteRequest(to: peers[position].id)
     }
+    sendReports()
   }
 
   /// A member with a doubtful tail relies on the request's term, so a crash must not take that term back.

@@ -88,7 +88,9 @@ extension RaftCore {
 
   /// Takes a request for a vote or pre-vote as a report of its sender's log.
   mutating func noteReport(_ request: Message.VoteRequest, from sender: NodeID, in senderTerm: Term) {
-    if !isPromotable, !owedReports.contains(sender), owedReports.count < Limits.members { owedReports.append(sender) }
+    // This member's own pre-votes don't reach a voter whose promotion it has missed.
+    let isOwed: Bool = !isPromotable || !otherVoters.contains(sender)
+    if isOwed, !owedReports.contains(sender), owedReports.count < Limits.members { owedReports.append(sender) }
     guard let doubtTerm, otherVoters.contains(sender) else { return }
     if senderTerm > doubtTerm {
       doubt?.reports[sender] = LogEnd(term: request.lastTerm, index: request.lastIndex)
@@ -100,8 +102,9 @@ extension RaftCore {
 
   /// At its election timeout, a member that may not campaign still reports its log: to all voters if it is in doubt,
   /// and otherwise to those that have asked for its vote. It ignores the responses, except for their terms.
+  /// A pre-candidate reports to those askers that its requests leave out.
   mutating func sendReports() {
-    for voter in doubtTerm == nil ? owedReports : otherVoters { sendPreVoteRequest(to: voter) }
+    for voter in doubtTerm == nil || role == .preCandidate ? owedReports : otherVoters { sendPreVoteRequest(to: voter) }
     owedReports = []
   }
 }

@@ -85,7 +85,7 @@ public struct RaftCore: Sendable {
   let repairTerm: Term?
   /// Set from a start with a doubtful tail until the first tick after it is settled.
   var doubt: TailDoubt?
-  /// The members that have asked for this member's vote while it could not campaign: see ``sendReports()``.
+  /// The members that have asked for this member's vote, and get no request from it: see ``sendReports()``.
   var owedReports: [NodeID] = []
 
   // MARK: Membership

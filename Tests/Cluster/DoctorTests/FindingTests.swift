@@ -41,7 +41,7 @@ import Testing
     facts.history += "1799990002 fourth\n"
     expect(facts.findings, "warning StoreFilesDamaged", saying: "fourth; after 3 times in 24 hours it no longer")
     facts.isRepairing = true
-    expect(facts.findings, "warning StoreMemberRepairing, warning StoreFilesDamaged", saying: "doesn't vote")
+    expect(facts.findings, "warning StoreMemberRepairing, warning StoreFilesDamaged", saying: "can't lead")
   }
 
   @Test(arguments: ["", "/store/m2"]) func repairsAreReadWhileNoMemberRuns(below: String) async throws {

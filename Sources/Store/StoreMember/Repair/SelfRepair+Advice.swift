@@ -24,9 +24,8 @@ extension SelfRepair {
     let voters: [ClusterMember] = otherMembers(among: members).filter { !$0.isLearner }
     let endpoints: [String] = voters.compactMap(\.clientURLs.first)
     guard !endpoints.isEmpty else {
-      guard members.isEmpty || !voters.isEmpty else { return lastResort }
-      return "if other members run: 'martlet util repair --data-dir \(files.data) --endpoints OTHERS'; if not, "
-        + lastResort
+      // The saved member list may be missing, or older than the addition of a member.
+      return "\(lastResort); or if other members run: 'martlet util repair --data-dir \(files.data) --endpoints OTHERS'"
     }
     let own: ClusterMember? = ownMember(among: members)
     let isNeededForMajority: Bool = voters.count == 1 && own?.isLearner == false

@@ -57,9 +57,10 @@ struct LastingFaults {
   }
 
   /// A follower takes one window of entries for each sync. With a seed's tiny window and a slow disk, that is less than
-  /// the clients write, and all their requests time out. The product's window holds megabytes.
+  /// the clients write, and all their requests time out. Tiny segments add a sync to every few batches. The
+  /// product's windows and segments hold megabytes.
   mutating func fitSlowDisk(toWindowOf limits: Raft.Limits) {
-    guard limits.inFlightMessages <= 2 || limits.inFlightBytes < 2 << 10 else { return }
+    guard limits.inFlightMessages <= 3 || limits.inFlightBytes < 2 << 10 else { return }
     machines[majority[0]]?.syncTime? /= 4
   }
 }

@@ -21,7 +21,7 @@ extension FaultInjector {
       }
       guard isMet else { throw FaultRunFailure("the damaged m\(member) \(complaint)", log: cluster.log(of: member)) }
     }
-    // The member doesn't vote until its repair ends, so another fault before that could cost the cluster its quorum.
+    // The member can't lead until its repair ends, so another fault before that could cost the cluster its quorum.
     try expect("doesn't finish its repair") { !files.isRepairing }
     try expect("doesn't report martlet_repairing 0") { admin.metric("martlet_repairing", of: member) == 0 }
     try expect("has another member ID") { try memberID(of: member) == id }
