@@ -40,6 +40,11 @@
 #ifndef SYS_move_mount
 #define SYS_move_mount 429
 #endif
+#ifndef SYS_fsopen
+#define SYS_fsopen 430
+#define SYS_fsconfig 431
+#define SYS_fsmount 432
+#endif
 #ifndef SYS_mount_setattr
 #define SYS_mount_setattr 442
 #endif
@@ -307,6 +312,22 @@ int clinux_bind_mapped(const char *source, const char *target, int user_namespac
       syscall(SYS_move_mount, tree, "", AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH) < 0)
     outcome = -errno;
   close(tree);
+  return outcome;
+}
+
+int clinux_open_own_null_device(void) {
+  // FSOPEN_CLOEXEC and FSMOUNT_CLOEXEC, and FSCONFIG_CMD_CREATE, which older headers lack.
+  const int close_on_exec = 1, create = 6;
+  int context = (int)syscall(SYS_fsopen, "tmpfs", close_on_exec);
+  if (context < 0) return -errno;
+  int root = -1, device = -1;
+  if (syscall(SYS_fsconfig, context, create, NULL, NULL, 0) == 0 &&
+      (root = (int)syscall(SYS_fsmount, context, close_on_exec, 0)) >= 0 &&
+      mknodat(root, "null", S_IFCHR, makedev(1, 3)) == 0 && fchmodat(root, "null", 0666, 0) == 0)
+    device = openat(root, "null", O_RDWR | O_CLOEXEC);
+  int outcome = device < 0 ? -errno : device;
+  if (root >= 0) close(root);
+  close(context);
   return outcome;
 }
 

@@ -116,6 +116,9 @@ int clinux_syncfs(int file);
 /// Gives a file its `security.capability` attribute.
 int clinux_set_capabilities(int file, const void *_Nonnull bytes, size_t count);
 
+/// Opens a new null device in a file system that is mounted nowhere, so that no other process ever sees its name.
+int clinux_open_own_null_device(void);
+
 /// A file in memory that has no path, and closes on exec.
 int clinux_memory_file(void);
 

@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import Linux
 
@@ -6,23 +7,13 @@ extension ChildProcess {
   ///
   /// crun makes a container's user the owner of its streams, and so would give away the machine's /dev/null.
   func startWithOwnNullDevice() throws(SystemError) -> pid_t {
-    let null: Int32 = Self.makeNullDevice()
+    // The result is negative where devices can't be made, as in a user namespace.
+    let null: Int32 = clinux_open_own_null_device()
     defer { if null >= 0 { close(null) } }
     var program: ChildProcess = self
-    for stream in [\Self.input, \.output, \.error] where program[keyPath: stream] < 0 {
+    for stream in [\Self.input, \.output, \.error] where null >= 0 && program[keyPath: stream] < 0 {
       program[keyPath: stream] = null
     }
     return try program.start()
-  }
-
-  /// Returns -1 where devices can't be made, as in a user namespace.
-  private static func makeNullDevice() -> Int32 {
-    // Other file systems may be mounted with `nodev`.
-    let path: String = "/dev/.martlet-null-\(getpid())-\(pthread_self())"
-    var null: stat = stat()
-    defer { unlink(path) }
-    guard stat("/dev/null", &null) == 0, mknodat(AT_FDCWD, path, null.st_mode, null.st_rdev) == 0 else { return -1 }
-    chmod(path, 0o666)
-    return open(path, O_RDWR | O_CLOEXEC)
   }
 }
