@@ -100,11 +100,12 @@ extension RaftCore {
     }
   }
 
-  /// At its election timeout, a member that may not campaign still reports its log: to all voters if it is in doubt,
-  /// and otherwise to those that have asked for its vote. It ignores the responses, except for their terms.
+  /// At its election timeout, a member that may not campaign still reports its log to those that have asked for its
+  /// vote, and to all voters if it is in doubt. It ignores the responses, except for their terms.
   /// A pre-candidate reports to those askers that its requests leave out.
   mutating func sendReports() {
-    for voter in doubtTerm == nil || role == .preCandidate ? owedReports : otherVoters { sendPreVoteRequest(to: voter) }
+    let voters: [NodeID] = doubtTerm == nil || role == .preCandidate ? [] : otherVoters
+    for voter in voters + owedReports.filter({ !voters.contains($0) }) { sendPreVoteRequest(to: voter) }
     owedReports = []
   }
 }

@@ -3,6 +3,9 @@
 Each block in turn gets a flipped bit, zeros and a read error, and each file is truncated, emptied, deleted and rolled back.
 The outcome must be a start with all data, a repair, or a refusal that names the file or its folder. With three members, the
 third has missed the last writes, and the only other copy of them returns last.
+
+Of a small store, every written block is damaged. A second sweep, of a store with two segments, takes every Nth block, and those
+at the end of each file's data.
 """
 
 import argparse
@@ -66,14 +69,14 @@ class SweptMember:
         shutil.copytree(self.copy("saved"), self.data)
 
 
-def fill(members):
-    """Leaves the members stopped and saved, with two segments and two snapshots. Returns the number of keys."""
+def fill(members, large_values):
+    """Leaves the members stopped and saved, with two snapshots. Five large values need a second segment. Returns the number of keys."""
     for member in members:
         member.cluster = ",".join(f"{other.name}={other.peer}" for other in members)
         member.start()
     victim = members[0]
     victim.wait_for_keys()
-    for number in range(5):
+    for number in range(large_values):
         victim.put(f"k-large-{number}", os.urandom(1 << 20))
     for number in range(140):
         victim.put(f"k-early-{number}", b"value")
@@ -87,17 +90,18 @@ def fill(members):
     stop_processes(*(member.process for member in members[:2]), seconds=20)
     for member in members:
         member.save("saved")
-    return 195
+    return 190 + large_values
 
 
-def harms(victim, stride) -> Iterator[tuple[Path, str, int]]:
+def harms(victim, stride, is_small) -> Iterator[tuple[Path, str, int]]:
     """Yields the file, the harm and the offset of each case."""
     saved = victim.copy("saved")
     for file in sorted(path for path in saved.rglob("*") if path.is_file() and path.stat().st_size > 0):
         content, name = file.read_bytes(), file.relative_to(saved)
         used, last = max(len(content.rstrip(b"\0")) - 1, 0), (len(content) - 1) // BLOCK
         tail = range(max(used // BLOCK - 2, 0), min(used // BLOCK + 1, last) + 1)
-        for block in sorted({*range(0, last + 1, stride), *tail}):
+        written = range(used // BLOCK + 1 if is_small else 0)
+        for block in sorted({*range(0, last + 1, stride), *tail, *written}):
             # The last bytes in use are a trailer or a checksum, so the bit lies a little before them.
             offset = max(block * BLOCK, used - 24) if block == used // BLOCK else block * BLOCK + 40
             yield from ((name, harm, min(offset, len(content) - 1)) for harm in ("bit", "zeros", "read error"))
@@ -166,7 +170,7 @@ def judge(members, environment, name, written, is_refusal_allowed):
     return outcome
 
 
-def sweep(program, count, stride):
+def sweep(program, count, stride, is_small):
     """Returns whether all cases pass."""
     outcomes = Counter()
     with tempfile.TemporaryDirectory(prefix="martlet-sweep-") as folder:
@@ -181,8 +185,8 @@ def sweep(program, count, stride):
                     kill_process(member.process)
 
         try:
-            written = fill(members)
-            for name, harm, offset in harms(members[0], stride):
+            written = fill(members, 0 if is_small else 5)
+            for name, harm, offset in harms(members[0], stride, is_small):
                 for member in members:
                     member.put_back()
                 environment = inflict(members[0], name, harm, offset, library)
@@ -194,7 +198,7 @@ def sweep(program, count, stride):
                 kill_all()
         finally:
             kill_all()
-    print(f"{count} member(s): " + ", ".join(f"{outcome} {times}" for outcome, times in sorted(outcomes.items())))
+    print(f"{count} member(s), {'small' if is_small else 'large'}: " + ", ".join(f"{outcome} {times}" for outcome, times in sorted(outcomes.items())))
     return bool(outcomes) and "failure" not in outcomes
 
 
@@ -202,7 +206,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, default=default_program(), help=DEFAULT_PROGRAM_HELP)
     parser.add_argument("--members", type=int, nargs="+", choices=(1, 3), default=[1, 3], help="the sizes of the clusters")
-    parser.add_argument("--stride", type=int, default=128, help="damage every Nth block, besides those at the end of a file's data; 1 for all")
+    parser.add_argument("--stride", type=int, default=128, help="damage every Nth block of large values and unwritten space; 1 for all")
     options = parser.parse_args()
-    results = [sweep(options.program, size, options.stride) for size in options.members]
+    results = [sweep(options.program, size, options.stride, is_small) for is_small in (True, False) for size in options.members]
     sys.exit(0 if all(results) else 1)

@@ -137,7 +137,7 @@ import Testing
     }
     guard starts else {
       let error = #expect(throws: PersistenceError.self) { try harness.reopened() }
-      #expect(error?.isBadSector == true)
+      #expect(error?.isBadSector == true && error?.isLostTail == false)
       return
     }
     harness = try harness.reopened()

@@ -50,10 +50,11 @@ import Testing
   }
 
   /// Member 2 has missed the promotion of member 3, whose vote the leader of the joint membership needs.
-  @Test func aVoterReportsItsLogToAVoterThatItDoesNotKnow() throws {
+  @Test(arguments: ["restart", "restart-torn"]) func aVoterReportsItsLogToAVoterThatItDoesNotKnow(start: String) throws
+  {
     try run([
       "cluster 1 2 learners=3", "campaign 1", "stabilize", "crash 2", "change 1 voter=3 learner=1", "stabilize 1 3",
-      "drop", "crash 1 3", "restart 1 2", "restart-torn 3",
+      "drop", "crash 1 3", "restart 1", "\(start) 2", "restart-torn 3",
     ])
     #expect(try elects("1 2 3"))
   }

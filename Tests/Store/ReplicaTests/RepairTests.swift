@@ -66,6 +66,15 @@ import Testing
     #expect(cluster.leader != leader)
   }
 
+  @Test func aLogThatARepairHasDeletedIsNotTakenForAnUnmountedDisk() throws {
+    let disk = cluster.devices[victim]
+    try disk.perform([.remove(path: Self.markPath)])
+    disk.capacity = disk.usedBytes
+    #expect(try !DamagedFiles(data: "/data", log: "/data/wal", fileSystem: disk).deleteIfDiskIsFull().isEmpty)
+    let error = #expect(throws: PersistenceError.self) { try RecoveredReplica.owner(of: "/data", fileSystem: disk) }
+    #expect(error?.isDamage == true)
+  }
+
   @Test func aMemberInDoubtSaysWhomItWaitsFor() throws {
     try loseLastPut()
     cluster.isolated = [leader]

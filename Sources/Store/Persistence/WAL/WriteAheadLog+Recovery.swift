@@ -88,9 +88,8 @@ extension WriteAheadLog {
       recovery.badSectors = tolerant.failures
       try recovery.checkEnd()
     } catch {
-      guard error.isDamage, var cause = tolerant.failures.last else { throw error }
-      cause.isLostTail = error.isLostTail
-      throw cause
+      // A bad sector is no lost tail: without its mark, the log would not open at all.
+      throw error.isDamage ? tolerant.failures.last ?? error : error
     }
     if let failure = recovery.badSectors.first, recovery.segments.isEmpty || !recovery.reachesBackToSnapshot {
       throw failure

@@ -191,6 +191,11 @@ public struct DamagedFiles: Sendable {
     guard [data, log].contains(where: { lacks(Self.workingBytes, at: $0) }) else { return [] }
     let own: [String] = ["\(data)/snap", log]
     for folder in own {
+      // Without a mark, a folder without segments looks like a disk that isn't mounted, and no start would repair it.
+      if folder == log {
+        let mark: String = WriteAheadLog.highWaterMarkPath(in: log)
+        try? fileSystem.perform([.write(path: mark, offset: 0, bytes: .array([])), .syncDirectory(path: log)])
+      }
       try fileSystem.perform(
         names(in: folder).filter(Self.isData).map { .remove(path: "\(folder)/\($0)") } + [.syncDirectory(path: folder)])
     }

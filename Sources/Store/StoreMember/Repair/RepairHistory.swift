@@ -37,8 +37,7 @@ struct RepairHistory: Sendable {
     func time(_ name: String) -> Date {
       (try? manager.attributesOfItem(atPath: "\(files.data)/\(name)"))?[.modificationDate] as? Date ?? .distantFuture
     }
-    let names: [String] = ((try? manager.contentsOfDirectory(atPath: files.data)) ?? []).filter(DamagedFiles.isFolder)
-    for name in names.sorted(by: { time($0) < time($1) }).dropLast(Self.keptFolders - 1) {
+    for name in files.folderNames(of: .damaged).sorted(by: { time($0) < time($1) }).dropLast(Self.keptFolders - 1) {
       for parent in [files.log, files.data] { try? manager.removeItem(atPath: "\(parent)/\(name)") }
     }
   }

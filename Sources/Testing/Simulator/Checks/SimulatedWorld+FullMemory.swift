@@ -14,9 +14,11 @@ extension SimulatedWorld {
 
   /// Checks that the state stays within `MemoryBudget.overflowBytes`. Buffers use the rest of the budget, so the kernel
   /// would kill a member with more. A starting member has no buffers yet, and applies up to `startLogBytes` before it
-  /// frees compacted data. That includes the turn in which it catches up with its leader.
+  /// frees compacted data. That lasts until it has caught up with its leader and has been within the bound once.
   func checkMemoryLimit(_ status: ReplicaStatus, of position: Int) throws {
-    let eighths: Int = status.isReady && members[position].running?.status.isReady == true ? 5 : 8
+    let before: ReplicaStatus? = members[position].running?.status
+    let wasWithinBound: Bool = before?.memory.map { $0.residentBytes <= $0.residentLimitBytes / 4 * 5 } ?? true
+    let eighths: Int = status.isReady && before?.isReady == true && wasWithinBound ? 5 : 8
     guard let memory = status.memory, memory.residentBytes > memory.residentLimitBytes / 4 * eighths else { return }
     throw Violation("member \(members[position].id) is killed for holding \(memory.residentBytes) bytes", now)
   }

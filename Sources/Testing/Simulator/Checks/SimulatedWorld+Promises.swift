@@ -36,6 +36,7 @@ extension SimulatedWorld {
   /// Checks what a message promises, before it is sent.
   mutating func checkPromise(in message: PeerMessage, from position: Int) throws {
     guard case .raft(let message) = message else { return }
+    if case .appendAccepted(let index) = message.body { members[position].lastAccepted = index }
     switch message.body {
     case .append(let append):
       for entry in append.entries {

@@ -110,7 +110,8 @@ extension SimulatedWorld {
     disk.overwrite(path, with: bytes)
   }
 
-  /// Either the damage is noticed, or it changes nothing. A doubtful tail holds no vote and no change of the members.
+  /// Either the damage is noticed, or it changes nothing. A doubtful tail holds no vote and no change of the members,
+  /// except that a power loss may have come before such a batch was acknowledged.
   private mutating func checkDetection(_ position: Int, before: [RecoveredLog]) throws {
     // The member notices a log without segments by its file `has-run`.
     guard let after = try? recoverLog(of: position), !after.isNew else { return }
@@ -123,6 +124,13 @@ extension SimulatedWorld {
     let keepsVote: Bool = (after.hardState.term, after.hardState.vote) == (known.hardState.term, known.hardState.vote)
     let keepsMembers: Bool = !known.entries.contains { $0.index > after.lastIndex && $0.kind == .membership }
     if after.droppedTail != nil, after.doubtTerm ?? .zero == after.hardState.term, !isExact || keepsVote && keepsMembers
+    {
+      return
+    }
+    // A new segment without its header leaves no tail to doubt. It may go unnoticed until something in it is promised.
+    let promised: LogIndex = max(members[position].lastAccepted, members[position].damagedCommit)
+    if !isExact, after.lastBatch?.path != known.lastBatch?.path, after.lastIndex >= promised,
+      keepsVote || votes[known.hardState.term]?[members[position].id] == nil
     {
       return
     }

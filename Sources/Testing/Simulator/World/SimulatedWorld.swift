@@ -58,6 +58,8 @@ public struct SimulatedWorld {
     var damagedCommit: LogIndex = .zero
     /// The highest last index that any of its pre-vote requests has named.
     var longestReport: LogIndex = .zero
+    /// The index in the last acknowledgement that the member sent to a leader.
+    var lastAccepted: LogIndex = .zero
     /// How its last life ended, and what it knew then.
     var hasLostPower: Bool = false
     var lastCommit: LogIndex = .zero
