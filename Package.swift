@@ -105,6 +105,7 @@ folder("Sources/System") {
   cLibrary("CStateHeap")
   systemLibrary("CSwiftRuntime")
   systemLibrary("CResolve", debian: "libc6-dev")
+  cLibrary("CX509").uses("NIOSSL")
 }
 
 folder("Sources/Shared") {
@@ -119,20 +120,23 @@ folder("Sources/Shared") {
   library("Linux", looseImports + optimizedForSize).uses("HostEnvironment CLinux Primitives TextFiles NIOPosix")
   library("Diagnostics", strict + unoptimized).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
   library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto")
+  library("TLSTrust", looseImports + optimizedForSize)
+    .uses("CX509 Primitives TextFiles NIOCore NIOPosix NIOSSL NIOTLS")
   library("EventLoops", strict + noExclusivityChecks).uses("HostEnvironment NIOCore")
   library("HTTP2", strict + inlinable).uses("Primitives Compression NIOCore")
   library("HTTP1Client", strict + inlinable)
-    .uses("HostEnvironment EventLoops Primitives NIOCore NIOPosix NIOHTTP1 NIOSSL")
+    .uses("HostEnvironment EventLoops Primitives NIOCore NIOPosix NIOHTTP1 NIOSSL TLSTrust")
   library("HTTPServer", strict + inlinable)
     .uses("Compression EventLoops HTTP2 Primitives NIOCore NIOPosix NIOHTTP1 NIOWebSocket NIOTLS NIOSSL Crypto Logging")
+    .uses("TLSTrust")
   library("SPDY").uses("Compression HTTPServer")
   library("EtcdTransport", strict + inlinable + staysOnExecutor)
-    .uses("Primitives EtcdWire EventLoops HTTP2 NIOCore NIOPosix NIOSSL")
+    .uses("Primitives EtcdWire EventLoops HTTP2 NIOCore NIOPosix NIOSSL TLSTrust")
   library("EtcdClient", strict + internalImports).uses("Primitives EtcdWire EtcdTransport HTTP2 TextFiles")
   library("EtcdMessages", strict + inlinable).uses("Primitives EtcdProto EtcdTransport HTTP2 NIOPosix SwiftProtobuf")
   library("Cron", strict + optimizedForSize).uses("Primitives")
   library("ObjectStorage", looseImports + unoptimized)
-    .uses("Diagnostics HTTP1Client Primitives TextFiles Crypto NIOCore NIOSSL")
+    .uses("Diagnostics HTTP1Client Primitives TextFiles Crypto NIOCore NIOSSL TLSTrust")
   library("SnapshotStorage", looseImports + unoptimized)
     .uses("Cron Linux ObjectStorage Primitives Prometheus TextFiles Crypto Logging")
 }
@@ -148,9 +152,10 @@ folder("Sources/Store") {
   library("EtcdMove", looseImports + optimizedForSize)
     .uses("Primitives EtcdWire EtcdProto EtcdTransport EtcdMessages MVCC EtcdStorage Replica Linux NIOPosix Crypto")
     .uses("Logging SwiftProtobuf")
-  library("PeerTransport", strict + noExclusivityChecks).uses("Primitives Raft Replica NIOCore NIOPosix Logging")
+  library("PeerTransport", strict + noExclusivityChecks)
+    .uses("Primitives Raft Replica NIOCore NIOPosix Logging TLSTrust")
   library("TransportSecurity", looseImports + optimizedForSize)
-    .uses("TextFiles Primitives NIOCore NIOPosix NIOTLS NIOSSL X509 SwiftASN1 Crypto Logging")
+    .uses("TextFiles Primitives NIOCore NIOPosix NIOTLS NIOSSL X509 SwiftASN1 Crypto Logging TLSTrust")
   library("EtcdServer", strict + noExclusivityChecks)
     .uses("Primitives Compression EtcdWire EtcdProto MVCC Replica HTTP2 TransportSecurity CCrypt Prometheus TextFiles")
     .uses("PKI NIOCore NIOPosix NIOHTTP1 NIOWebSocket X509 SwiftASN1 Crypto _CryptoExtras Logging SwiftProtobuf")
@@ -175,7 +180,7 @@ folder("Sources/Orchestrator/API") {
   library("ClusterSettings", strict + staysOnExecutor + unoptimized).uses("Primitives Crypto")
   library("KubeClient", looseImports + inlinable)
     .uses("HostEnvironment KubeAPI KubeYAML EventLoops HTTP1Client Prometheus TextFiles Linux Primitives HTTPServer")
-    .uses("NIOCore NIOPosix NIOSSL Logging")
+    .uses("NIOCore NIOPosix NIOSSL Logging TLSTrust")
 }
 
 folder("Sources/Orchestrator/Network") {
@@ -190,10 +195,10 @@ folder("Sources/Orchestrator/Network") {
   library("ServiceProxy")
     .uses("HostEnvironment KubeAPI KubeClient Netfilter Linux Primitives NodeNetwork NIOCore NIOPosix Logging")
   library("ReverseProxy", strict + noExclusivityChecks)
-    .uses("CLinux Primitives HTTP2 Linux Patterns NIOCore NIOPosix NIOHTTP1 NIOTLS NIOSSL Logging")
+    .uses("CLinux Primitives HTTP2 Linux Patterns NIOCore NIOPosix NIOHTTP1 NIOTLS NIOSSL Logging TLSTrust")
   library("Ingress", strict + optimizedForSize)
     .uses("KubeAPI KubeClient IngressRules ReverseProxy PKI Primitives CCrypt HTTP1Client NodeNetwork Patterns X509")
-    .uses("SwiftASN1 Crypto NIOSSL Logging NIOCore")
+    .uses("SwiftASN1 Crypto NIOSSL Logging NIOCore TLSTrust")
 }
 
 folder("Sources/Orchestrator/ControlPlane") {
@@ -203,7 +208,7 @@ folder("Sources/Orchestrator/ControlPlane") {
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Compression Prometheus IngressRules EtcdWire SPDY EventLoops CLZ4 TextFiles KubeKinds Linux ZoneInfo CEL")
     .uses("KubeClient X509 SwiftASN1 Crypto _CryptoExtras NIOCore NIOPosix NIOHTTP1 NIOSSL NIOTLS Logging CommonKinds")
-    .uses("KubeDiscovery KubeSchema")
+    .uses("KubeDiscovery KubeSchema TLSTrust")
   // The linker keeps the first copy of each helper that the compiler generates, such as the one that copies a `Value`,
   // and takes modules in alphabetical order. So the first module must be an optimized one.
   library("APICensus", strict + noExclusivityChecks + staysOnExecutor)
@@ -215,7 +220,7 @@ folder("Sources/Orchestrator/ControlPlane") {
     .uses("APICensus")
   library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
-    .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema")
+    .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema TLSTrust")
   library("Manifests", looseImports + optimizedForSize)
     .uses("Primitives KubeAPI KubeYAML KubeClient TextFiles Crypto Logging")
 }
@@ -226,7 +231,7 @@ folder("Sources/Orchestrator/Node") {
   library("CRIProto", looseImports + unoptimized, data: ["cri.proto"]).uses("SwiftProtobuf")
   library("Images", looseImports + optimizedForSize)
     .uses("CLinux CZstd Compression HTTP1Client KubeAPI KubeYAML Linux Primitives TextFiles CResolve Crypto Logging")
-    .uses("NIOCore NIOPosix NIOSSL")
+    .uses("NIOCore NIOPosix NIOSSL TLSTrust")
   library("Containers", looseImports + optimizedForSize)
     .uses("CLinux HTTP1Client HTTPServer Images KubeAPI KubeClient Linux Netfilter Primitives KubeYAML CRIProto HTTP2")
     .uses("PluginRPC SPDY Logging NIOCore NIOPosix SwiftProtobuf")
@@ -238,7 +243,7 @@ folder("Sources/Orchestrator/Node") {
   library("NodeAgent", looseImports + optimizedForSize)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML KubeClient HTTP1Client HTTP2 HTTPServer CLinux Prometheus")
     .uses("Netfilter PKI SPDY TextFiles ClusterDNS Containers Images KubeKinds Linux NodeNetwork PluginRPC")
-    .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1 CommonKinds KubeSchema")
+    .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1 CommonKinds KubeSchema TLSTrust")
 }
 
 folder("Sources/Cluster") {
@@ -256,7 +261,7 @@ folder("Sources/Cluster") {
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging")
   library("Doctor", looseImports + unoptimized)
     .uses("CLinux ClusterDNS ClusterPlan DNS HTTP1Client KubeAPI KubeClient Linux Machines NodeAgent NodeNetwork")
-    .uses("Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL")
+    .uses("Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL TLSTrust")
 }
 
 folder("Sources/Testing") {
@@ -275,24 +280,25 @@ folder("Sources/Testing") {
 folder("Sources/Commands") {
   library("DeclaredFlags", strict + unoptimized).uses("ArgumentParser")
   library("LoadGenerator", strict + noExclusivityChecks)
-    .uses("Primitives EtcdWire HTTP2 NIOCore NIOPosix NIOSSL ArgumentParser Histogram")
+    .uses("Primitives EtcdWire HTTP2 NIOCore NIOPosix NIOSSL ArgumentParser Histogram TLSTrust")
   library("EtcdTools", strict + unoptimized)
     .uses("DNS Diagnostics EtcdMessages EtcdMove EtcdProto EtcdStorage EtcdTransport HTTP1Client HTTP2 Linux MVCC")
     .uses("Persistence Primitives Raft Replica StoreMember TextFiles TransportSecurity SnapshotStorage ObjectStorage")
-    .uses("ArgumentParser NIOCore NIOSSL SwiftProtobuf")
+    .uses("ArgumentParser NIOCore NIOSSL SwiftProtobuf TLSTrust")
   library("StoreCommands", strict + unoptimized)
     .uses("CLinux Diagnostics EtcdMessages EtcdProto EtcdServer EtcdTools EtcdTransport HTTP1Client Linux")
     .uses("LoadGenerator Primitives Replica StoreMember TextFiles TransportSecurity SnapshotStorage CSwiftRuntime")
-    .uses("ArgumentParser Logging NIOSSL SwiftProtobuf DeclaredFlags")
+    .uses("ArgumentParser Logging NIOSSL SwiftProtobuf DeclaredFlags TLSTrust")
   library("OrchestratorCommands", strict + unoptimized)
     .uses("APIServer ClusterDNS Containers Controllers Diagnostics EtcdTransport HTTP1Client HTTPServer Images Ingress")
     .uses("KubeAPI KubeClient Linux Machines Manifests Netfilter NodeAgent PKI Primitives Prometheus ReverseProxy")
     .uses("Scheduler ServiceProxy StoreMember Supervisor TextFiles TransportSecurity NodeNetwork IngressRules")
     .uses("Reachability SnapshotStorage ArgumentParser Crypto Logging NIOCore DeclaredFlags RequestHandlers")
+    .uses("KubeSchema")
   library("ClusterCommands", strict + unoptimized)
     .uses("APIServer Backup ClusterPlan Diagnostics EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("OrchestratorCommands Primitives StoreCommands StoreMember Supervisor Doctor SnapshotStorage EtcdTools")
-    .uses("ArgumentParser Logging DeclaredFlags RequestHandlers")
+    .uses("ArgumentParser Logging DeclaredFlags RequestHandlers KubeSchema KubeYAML TextFiles")
   program("martlet-store", link: hasSharedRuntime ? [] : selfContained).uses("StoreCommands")
   program("martlet", link: selfContained).uses("ClusterCommands")
   program("martlet-sim", strict + unoptimized).uses("Primitives Simulator ArgumentParser")

@@ -146,6 +146,16 @@ import Testing
     #expect(users.map(\.name).sorted() == ["martlet-bench/Probe.swift", "martlet-faults/Isolation.swift"])
   }
 
+  /// A client or server that made its own handler would verify peers by other rules. The Ingress asks for no
+  /// certificates.
+  @Test func onlyOneModuleAddsTLSToConnections() throws {
+    let calls = ["NIOSSLClientHandler(", "NIOSSLServerHandler(", "makeClientConfiguration"]
+    let users = try Self.targets.flatMap { try $0.files() }.filter { file in
+      calls.contains { strstr(file.text, $0) != nil }
+    }
+    #expect(users.map(\.name).filter { !$0.hasPrefix("TLSTrust/") } == ["ReverseProxy/ProxyServer.swift"])
+  }
+
   /// Inside of such a module, `Module.Type` would mean a member of the type.
   @Test func noTypeSharesItsTargetsName() throws {
     for target in Self.targets {

@@ -1,4 +1,5 @@
 import KubeClient
+import TLSTrust
 import TransportSecurity
 
 /// `martlet doctor`: says what is wrong with a machine, before or after its cluster has started.
@@ -85,6 +86,7 @@ extension Finding {
   init(_ error: any Error) {
     self =
       error as? Finding
-      ?? .failure("CheckFailed", TLSFailure.plain("\(error)"), remedy: "fix this error, and run the check again")
+      ?? .failure(
+        "CheckFailed", ConnectionFailureText.plain("\(error)"), remedy: "fix this error, and run the check again")
   }
 }

@@ -2,6 +2,7 @@ import HTTP2
 import NIOCore
 import NIOPosix
 import NIOSSL
+import TLSTrust
 
 /// How the generator reaches a server: cleartext, or TLS with the authorities given.
 struct ClientChannel: Sendable {
@@ -10,9 +11,9 @@ struct ClientChannel: Sendable {
   let sendsLikeGo: Bool
   /// What a store with users gave for a login.
   let token: String?
-  private let security: NIOSSLContext?
+  private let security: TLSContext?
 
-  init(endpoint: Endpoint, security: NIOSSLContext? = nil, sendsLikeGo: Bool = false, token: String? = nil) {
+  init(endpoint: Endpoint, security: TLSContext? = nil, sendsLikeGo: Bool = false, token: String? = nil) {
     self.token = token
     self.sendsLikeGo = sendsLikeGo
     self.endpoint = endpoint
@@ -23,9 +24,9 @@ struct ClientChannel: Sendable {
   ///
   /// - Throws: what is wrong with the file of authorities.
   static func all(_ options: RunOptions) throws -> [ClientChannel] {
-    var security: NIOSSLContext?
+    var security: TLSContext?
     if let path = options.authorities {
-      var configuration = TLSConfiguration.makeClientConfiguration()
+      var configuration = TLSConfiguration.client()
       configuration.trustRoots = .file(path)
       if let certificate = options.cert, let key = options.key {
         configuration.certificateChain = try NIOSSLCertificate.fromPEMFile(certificate).map { .certificate($0) }
@@ -33,7 +34,7 @@ struct ClientChannel: Sendable {
       }
       // Servers that speak both versions of HTTP choose by it.
       configuration.applicationProtocols = ["h2"]
-      security = try NIOSSLContext(configuration: configuration)
+      security = try TLSContext(configuration)
     }
     return options.endpoints.map { ClientChannel(endpoint: $0, security: security, sendsLikeGo: options.likeGo) }
   }
@@ -52,12 +53,7 @@ struct ClientChannel: Sendable {
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           let pipeline = channel.pipeline.syncOperations
-          if let security {
-            // An address is no server name; then the certificate must be good for the address.
-            let isName = endpoint.host.contains { $0.isLetter && !$0.isHexDigit }
-            try pipeline.addHandler(
-              NIOSSLClientHandler(context: security, serverHostname: isName ? endpoint.host : nil))
-          }
+          if let security { try pipeline.addHandlers(security.clientHandlers(for: endpoint.host)) }
           try pipeline.addHandler(
             HTTP2Handler(connection: HTTP2Connection(role: .client), delegate: delegate))
         }

@@ -1,5 +1,5 @@
 import ArgumentParser
-import NIOSSL
+import TLSTrust
 
 /// The load of `martlet bench`, and its flags.
 package struct WriteLoad: ParsableArguments, Sendable {
@@ -76,9 +76,9 @@ package struct WriteLoad: ParsableArguments, Sendable {
   /// One member of the store that is loaded.
   package struct Server: Sendable {
     var endpoint: Endpoint
-    var tls: NIOSSLContext?
+    var tls: TLSContext?
 
-    package init(host: String, port: Int, tls: NIOSSLContext?) {
+    package init(host: String, port: Int, tls: TLSContext?) {
       endpoint = Endpoint(host: host, port: port)
       self.tls = tls
     }

@@ -4,6 +4,7 @@ import NIOPosix
 import NIOSSL
 import Primitives
 import Synchronization
+import TLSTrust
 
 /// gRPC calls over one HTTP/2 connection to one member.
 ///
@@ -36,29 +37,16 @@ public final class HTTP2Transport: CallTransport {
       self.key = key
     }
 
-    func makeContext() throws -> NIOSSLContext {
-      try NIOSSLContext(configuration: configuration(for: ["h2"]))
-    }
+    func makeContext() throws -> TLSContext { try TLSContext(configuration(for: ["h2"])) }
 
     /// The same for a client of another protocol.
     ///
     /// - Parameter protocols: as ALPN names them.
-    /// - Throws: `NIOSSLError` for certificates and keys that are none.
+    /// - Throws: `TLSConfigurationError` for certificates and keys that can't be parsed.
     public func configuration(for protocols: [String]) throws -> TLSConfiguration {
-      var configuration = TLSConfiguration.makeClientConfiguration()
-      configuration.applicationProtocols = protocols
+      var configuration: TLSConfiguration = try .client(trusting: roots, protocols: protocols)
       if !verifiesServer { configuration.certificateVerification = .none }
-      if !roots.isEmpty {
-        configuration.trustRoots = .certificates(
-          try NIOSSLCertificate.fromPEMBytes(Array(roots.utf8)))
-      }
-      if let certificate, let key {
-        configuration.certificateChain = try NIOSSLCertificate.fromPEMBytes(
-          Array(certificate.utf8)
-        ).map { .certificate($0) }
-        configuration.privateKey = .privateKey(
-          try NIOSSLPrivateKey(bytes: Array(key.utf8), format: .pem))
-      }
+      if let certificate, let key { try configuration.present(certificate: certificate, key: key) }
       return configuration
     }
   }
@@ -97,7 +85,7 @@ public final class HTTP2Transport: CallTransport {
       return try await connect(
         to: endpoint, timeout: timeout, group: group, tls: try tls(), metadata: metadata)
     } catch {
-      throw StoreError(.unavailable, "can't connect to \(endpoint): \(ConnectionFailure.text(error))")
+      throw StoreError(.unavailable, "can't connect to \(endpoint): \(ConnectionFailureText.describe(error))")
     }
   }
 
@@ -123,13 +111,7 @@ public final class HTTP2Transport: CallTransport {
         authority: endpoint.authority, scheme: endpoint.isSecure ? "https" : "http",
         usability: usability, metadata: metadata, loop: channel.eventLoop)
       let pipeline = channel.pipeline.syncOperations
-      if let context {
-        let isAddress = (try? SocketAddress(ipAddress: endpoint.host, port: 0)) != nil
-        try pipeline.addHandler(
-          try NIOSSLClientHandler(
-            context: context,
-            serverHostname: tls.serverName ?? (isAddress ? nil : endpoint.host)))
-      }
+      if let context { try pipeline.addHandlers(context.clientHandlers(for: tls.serverName ?? endpoint.host)) }
       try pipeline.addHandler(calls.makeHandler())
       return NIOLoopBound(calls, eventLoop: channel.eventLoop)
     }.get()

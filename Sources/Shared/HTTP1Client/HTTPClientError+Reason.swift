@@ -1,6 +1,7 @@
 import Glibc
 import NIOCore
 import NIOPosix
+import TLSTrust
 
 extension HTTPClientError {
   /// Why a server gave no response, in the categories that matter to an operator.
@@ -11,6 +12,8 @@ extension HTTPClientError {
     case silent
     case untrustedCertificate
     case otherName
+    /// With a sentence that names the certificate's fault, such as its dates.
+    case invalidCertificate(String)
     case clientCertificate
     /// The client used TLS, but the server doesn't speak it.
     case notTLS
@@ -29,15 +32,16 @@ extension HTTPClientError {
       guard let attempt = attempts.connectionErrors.last else { return .unknownHost }
       cause = attempt.error
     }
-    if let failure = cause as? IOError {
-      if [ECONNRESET, EPIPE].contains(failure.errnoCode) { return .closed }
-      return .unreachable(String(cString: strerror(failure.errnoCode)).lowercased())
+    switch cause {
+    case let failure as IOError where [ECONNRESET, EPIPE].contains(failure.errnoCode): return .closed
+    case is IOError, ChannelError.connectTimeout: return .unreachable(ConnectionFailureText.describe(cause))
+    case let refusal as CertificateRefusal where refusal.kind == .unknownCA: return .untrustedCertificate
+    case let refusal as CertificateRefusal where refusal.kind == .wrongName: return .otherName
+    case let refusal as CertificateRefusal: return .invalidCertificate(refusal.reason)
+    default: break
     }
-    if case .connectTimeout? = cause as? ChannelError { return .unreachable("connection timed out") }
     // BoringSSL's reasons are available only as text.
     let text = "\(cause)"
-    if text.contains("CERTIFICATE_VERIFY_FAILED") { return .untrustedCertificate }
-    if text.contains("failedToValidateHostname") { return .otherName }
     if text.contains("WRONG_VERSION_NUMBER") { return .notTLS }
     if let word = text.firstMatch(of: #/OPENSSL_internal:(\w+)/#)?.output.1 {
       let isAboutClient = word.contains("ALERT") && (word.contains("CERTIFICATE") || word.contains("UNKNOWN_CA"))

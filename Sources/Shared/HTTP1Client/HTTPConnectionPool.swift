@@ -5,6 +5,7 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import Synchronization
+import TLSTrust
 
 /// A client of one HTTP/1.1 server, over TLS or in the clear.
 ///
@@ -18,8 +19,6 @@ public final class HTTPConnectionPool: Sendable {
     public var tls: TLSConfiguration?
     /// The name to verify in the server's certificate and to ask for by SNI; nil for `host`.
     public var serverName: String?
-    /// Whether a certificate that has the server's address, but not `serverName`, is refused.
-    public var requiresServerName: Bool = false
     /// Nil to connect to the server itself.
     public var proxy: HTTPProxy?
     /// Those of the server, or of the proxy, where the caller has looked them up.
@@ -48,9 +47,9 @@ public final class HTTPConnectionPool: Sendable {
   /// Host and port of the server, as a URL has them.
   private let authority: String
   private let group: any EventLoopGroup
-  private let tlsContext: NIOSSLContext?
+  private let tlsContext: TLSContext?
   /// For a proxy that is itself reached over TLS.
-  private let proxyContext: NIOSSLContext?
+  private let proxyContext: TLSContext?
   private let idle = Mutex<[Connection]>([])
   /// All connections, idle or not.
   private let open = Mutex<[ObjectIdentifier: any Channel]>([:])
@@ -64,11 +63,8 @@ public final class HTTPConnectionPool: Sendable {
     self.settings = settings
     self.group = group
     authority = "\(settings.host.contains(":") ? "[\(settings.host)]" : settings.host):\(settings.port)"
-    var tls = settings.tls
-    if Self.checksNameItself(settings) { tls?.certificateVerification = .noHostnameVerification }
-    tlsContext = try tls.map { try NIOSSLContext(configuration: $0) }
-    proxyContext =
-      settings.proxy?.address.isSecure == true ? try NIOSSLContext(configuration: .makeClientConfiguration()) : nil
+    tlsContext = try settings.tls.map { try TLSContext($0) }
+    proxyContext = settings.proxy?.address.isSecure == true ? try TLSContext(.client()) : nil
   }
 
   /// Sends a request and returns when the response's head has come.
@@ -220,7 +216,8 @@ public final class HTTPConnectionPool: Sendable {
       note(connection.channel)
       return connection
     } catch {
-      throw HTTPClientError(.cannotConnect, "cannot connect to \(host):\(port): \(error)", cause: error)
+      let reason: String = ConnectionFailureText.describe(error)
+      throw HTTPClientError(.cannotConnect, "cannot connect to \(host):\(port): \(reason)", cause: error)
     }
   }
 
@@ -228,7 +225,7 @@ public final class HTTPConnectionPool: Sendable {
   private func prepare(_ channel: any Channel) throws -> Connection {
     let pipeline = channel.pipeline.syncOperations
     if let proxy = settings.proxy {
-      if let proxyContext { try pipeline.addHandler(Self.encryption(proxyContext, name: proxy.address.host)) }
+      if let proxyContext { try pipeline.addHandlers(proxyContext.clientHandlers(for: proxy.address.host)) }
       if proxy.isSOCKS {
         try pipeline.addHandler(SOCKSTunnelHandler(host: settings.host, port: settings.port, login: proxy.login))
       } else if tlsContext != nil {
@@ -236,10 +233,7 @@ public final class HTTPConnectionPool: Sendable {
       }
     }
     if let tlsContext {
-      let name = settings.serverName ?? settings.host
-      try pipeline.addHandler(
-        Self.checksNameItself(settings)
-          ? Self.encryption(tlsContext, verifying: name) : Self.encryption(tlsContext, name: name))
+      try pipeline.addHandlers(tlsContext.clientHandlers(for: settings.serverName ?? settings.host))
       try pipeline.addHandler(WriteCoalescer())
     }
     try pipeline.addHandler(LineEndingHandler())
@@ -255,38 +249,6 @@ public final class HTTPConnectionPool: Sendable {
     try pipeline.addHandler(handler)
     box.connection = connection
     return connection
-  }
-
-  private static func encryption(_ context: NIOSSLContext, name: String) throws -> NIOSSLClientHandler {
-    // An address isn't allowed as the name that SNI asks for; it is verified all the same.
-    let isAddress = (try? SocketAddress(ipAddress: name, port: 0)) != nil
-    return try NIOSSLClientHandler(context: context, serverHostname: isAddress ? nil : name)
-  }
-
-  /// NIOSSL accepts a certificate that has the address of the socket's peer. Behind a proxy that is the wrong one.
-  private static func checksNameItself(_ settings: Settings) -> Bool {
-    (settings.proxy != nil || settings.requiresServerName) && settings.tls?.certificateVerification == .fullVerification
-  }
-
-  /// A wildcard stands for the whole first label of a name. Source: RFC 9525, section 6.3.
-  private static func encryption(_ context: NIOSSLContext, verifying host: String) throws -> NIOSSLClientHandler {
-    let address = try? SocketAddress(ipAddress: host, port: 0)
-    let own = host.lowercased()
-    let patterns = [own, "*" + String(own.drop { $0 != "." })].filter { $0 != "*" }
-    let serverName = address == nil ? host : nil
-    return try ._makeSSLClientHandler(context: context, serverHostname: serverName) { certificate, channel in
-      let isNamed = certificate._subjectAlternativeNames().contains { name in
-        let bytes = Array(name.contents)
-        guard let address else {
-          return name.nameType == .dnsName && patterns.contains(String(decoding: bytes, as: UTF8.self).lowercased())
-        }
-        return name.nameType == .ipAddress
-          && (try? SocketAddress(packedIPAddress: ByteBuffer(bytes: bytes), port: 0)) == address
-      }
-      return isNamed
-        ? channel.eventLoop.makeSucceededVoidFuture()
-        : channel.eventLoop.makeFailedFuture(NIOSSLExtraError.failedToValidateHostname)
-    }
   }
 
   private final class ConnectionBox {

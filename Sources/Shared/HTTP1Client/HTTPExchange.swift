@@ -4,6 +4,7 @@ import NIOHTTP1
 import NIOSSL
 import Primitives
 import Synchronization
+import TLSTrust
 
 /// A request to be sent: everything but where it goes.
 public struct OutgoingRequest: Sendable {
@@ -342,7 +343,8 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
     if failure == nil { failure = error }
     // The server, or a proxy, closed the socket without TLS's closing alert.
     let isCut = error as? NIOSSLError == .uncleanShutdown
-    fail(HTTPClientError(.connectionLost, isCut ? "the server cut the connection" : "\(error)", cause: error))
+    let reason: String = isCut ? "the server cut the connection" : ConnectionFailureText.describe(error)
+    fail(HTTPClientError(.connectionLost, reason, cause: error))
     context.close(promise: nil)
   }
 

@@ -8,6 +8,7 @@ import NIOSSL
 import NIOTLS
 import Primitives
 import Synchronization
+import TLSTrust
 
 /// A port that serves HTTP: the API server's and the node agent's.
 ///
@@ -70,7 +71,7 @@ public final class HTTPListener: Sendable {
   private let onDrain: @Sendable () -> Void
   private let bound = Mutex<(any Channel)?>(nil)
   /// What new connections are encrypted by; nil before `bind`, and without TLS.
-  private let context = Mutex<NIOSSLContext?>(nil)
+  private let context = Mutex<TLSContext?>(nil)
 
   /// - Parameters:
   ///   - address: a numeric address or a host name of this machine; `::` means all addresses.
@@ -181,7 +182,7 @@ final class ListenerCore: Sendable {
   var isDraining: Bool { state.withLock { $0.isDraining } }
 
   /// Sets up an accepted connection, on its event loop.
-  func install(on channel: any Channel, context: NIOSSLContext?) throws {
+  func install(on channel: any Channel, context: TLSContext?) throws {
     let admitted = state.withLock { state in
       if state.isDraining || state.connections.count >= limits.connections { return false }
       state.connections[ObjectIdentifier(channel)] = channel
@@ -195,8 +196,8 @@ final class ListenerCore: Sendable {
       state.withLock { $0.connections[ObjectIdentifier(channel)] = nil }
     }
     if let context {
-      let handshake = NIOSSLServerHandler(context: context)
-      try channel.pipeline.syncOperations.addHandler(handshake)
+      let (handshake, follower) = context.serverHandlers()
+      try channel.pipeline.syncOperations.addHandlers(handshake, follower)
       try channel.pipeline.syncOperations.addHandler(WriteSlicer())
       try channel.pipeline.syncOperations.addHandler(
         ProtocolChooser(core: self, tls: handshake))

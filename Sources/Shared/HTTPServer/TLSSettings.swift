@@ -1,5 +1,6 @@
 import NIOSSL
 import Primitives
+import TLSTrust
 
 /// How a listener encrypts: its own certificate, and whose client certificates it accepts.
 public struct TLSSettings: Sendable, Equatable {
@@ -32,7 +33,7 @@ public struct TLSSettings: Sendable, Equatable {
   }
 
   /// TLS 1.2 and newer, offering `protocols` by ALPN in this order of preference.
-  func makeContext(protocols: [String]) throws(HTTPServerError) -> NIOSSLContext {
+  func makeContext(protocols: [String]) throws(HTTPServerError) -> TLSContext {
     do {
       let chain = try NIOSSLCertificate.fromPEMBytes(Array(certificateChain.utf8))
       let key = try NIOSSLPrivateKey(bytes: Array(privateKey.utf8), format: .pem)
@@ -46,11 +47,10 @@ public struct TLSSettings: Sendable, Equatable {
       case .optional, .required:
         configuration.certificateVerification =
           clientCertificates == .required ? .noHostnameVerification : .optionalVerification
-        configuration.trustRoots = .certificates(
-          try NIOSSLCertificate.fromPEMBytes(Array(clientRoots.utf8)))
+        configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(clientRoots.utf8)))
         configuration.sendCANameList = true
       }
-      return try NIOSSLContext(configuration: configuration)
+      return try TLSContext(configuration)
     } catch {
       throw HTTPServerError(
         .invalidTLSSettings, "the server's certificate or key can't be used: \(error)"

@@ -4,6 +4,7 @@ import NIOCore
 import NIOSSL
 import Primitives
 import Synchronization
+import TLSTrust
 import TextFiles
 
 /// Sends signed requests to a bucket's server, and retries after transient failures. It doesn't follow redirects.
@@ -23,20 +24,15 @@ final class S3Client: Sendable {
   init(_ settings: Bucket.Settings, credentials: S3Credentials) throws {
     self.settings = settings
     self.credentials = credentials
-    var tls: TLSConfiguration = .makeClientConfiguration()
-    tls.minimumTLSVersion = .tlsv12
-    if !settings.verifiesCertificate { tls.certificateVerification = .none }
+    var tls: TLSConfiguration = .client(verifies: settings.verifiesCertificate)
     if let path = settings.caFile {
-      let text: String = try TextFile.readPEM(path)
-      guard let roots = try? NIOSSLCertificate.fromPEMBytes(Array(text.utf8)), !roots.isEmpty else {
-        throw StartFailure("\(path) holds no certificate in PEM form")
-      }
+      let roots: [NIOSSLCertificate] = NIOSSLCertificate.all(inPEM: try TextFile.readPEM(path))
+      guard !roots.isEmpty else { throw StartFailure("\(path) holds no certificate in PEM form") }
       tls.trustRoots = .certificates(roots)
     }
     let url: HTTPTarget = settings.url
     var connection: HTTPConnectionPool.Settings = .init(host: url.host, port: url.port, tls: url.isSecure ? tls : nil)
     connection.proxy = settings.proxy
-    connection.requiresServerName = true
     pool = try HTTPConnectionPool(settings: connection)
   }
 

@@ -47,8 +47,9 @@ extension S3Error {
       case .silent: ("no answer within --etcd-s3-timeout", true)
       case .closed: ("the connection closed before the answer was complete", true)
       case .untrustedCertificate:
-        ("its certificate has expired or is signed by an unknown CA; give that CA as --etcd-s3-endpoint-ca", false)
+        ("its certificate is signed by an unknown CA; give that CA as --etcd-s3-endpoint-ca", false)
       case .otherName: ("its certificate is for another name", false)
+      case .invalidCertificate(let reason): (reason, false)
       case .clientCertificate: ("it requires a client certificate, which is not supported", false)
       case .notTLS: ("it does not answer with TLS; for plain HTTP give --etcd-s3-insecure", false)
       case .handshake(let words): ("the TLS handshake failed: \(words)", false)

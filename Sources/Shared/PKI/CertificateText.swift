@@ -29,12 +29,6 @@ public enum CertificateText {
     return "sha256:" + digest.map { String(format: "%02x", $0) }.joined()
   }
 
-  /// Whether a host's name or address is among a certificate's alternative names.
-  public static func isValid(der: [UInt8], for host: String) -> Bool {
-    let names = try? Certificate(derEncoded: der).extensions.subjectAlternativeNames
-    return names?.contains(GeneralName(host: host)) ?? false
-  }
-
   /// The annotation in which a Node publishes the ``selfSignedKeyHash(_:)`` of its serving certificate.
   public static let servingKeyAnnotation = "martlet.io/serving-key"
 

@@ -3,6 +3,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import Replica
+import TLSTrust
 
 /// Asks a running cluster who its members are: the first step of a member that joins.
 public enum PeerInquiry {
@@ -103,9 +104,7 @@ public enum PeerInquiry {
         .connect(host: address.host, port: address.port).get()
       channel.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
     } catch let error as NIOConnectionError {
-      let number: CInt? = (error.connectionErrors.last?.error as? IOError)?.errnoCode
-      let reason: String? = number.map { String(cString: strerror($0)).lowercased() }
-      promise.fail(PeerNetworkError(error.connectionErrors.isEmpty ? "the host has no address" : reason ?? "no answer"))
+      promise.fail(PeerNetworkError(ConnectionFailureText.describe(error)))
     } catch {
       promise.fail(error)
     }

@@ -1,16 +1,15 @@
 import Foundation
 import NIOSSL
 import Primitives
+import TLSTrust
 
 /// What the files of one port hold at one time.
 struct LoadedFiles {
   /// For connections that are accepted.
-  let server: NIOSSLContext?
+  let server: TLSContext?
   /// For connections that are opened.
-  let client: NIOSSLContext
+  let client: TLSContext
   let revoked: RevocationList?
-  /// Where others' own certificates are among the trusted ones.
-  let listed: ListedCertificates?
 
   init(_ options: TLSOptions) throws {
     func chain(_ certificate: String?, _ key: String?) throws -> (
@@ -22,7 +21,6 @@ struct LoadedFiles {
     }
     let ciphers = try CipherSuites.parse(options.cipherSuites)
     let trusted = try options.trustedCAFile.map { try TLSFile.certificates($0) }
-    listed = trusted.flatMap { ListedCertificates($0) }
     func restrict(_ configuration: inout TLSConfiguration) throws {
       configuration.minimumTLSVersion = options.minimumVersion == .tls13 ? .tlsv13 : .tlsv12
       switch options.maximumVersion {
@@ -31,12 +29,11 @@ struct LoadedFiles {
       case nil: break
       }
       if !ciphers.isEmpty { configuration.cipherSuiteValues = ciphers }
-      if let trusted { configuration.trustRoots = .certificates(TrustedAuthorities.rooted(trusted)) }
+      if let trusted { configuration.trustRoots = .certificates(trusted) }
     }
-    func context(_ configuration: TLSConfiguration) throws -> NIOSSLContext {
-      do { return try NIOSSLContext(configuration: configuration) } catch {
-        throw TransportSecurityError("the certificates can't be used for TLS: \(TLSFailure.plain("\(error)"))").caused(
-          by: error)
+    func context(_ configuration: TLSConfiguration) throws -> TLSContext {
+      do { return try TLSContext(configuration, origin: "the CAs in \(options.trustedCAFile ?? "")") } catch {
+        throw TransportSecurityError(error.description).caused(by: error)
       }
     }
 
@@ -54,7 +51,7 @@ struct LoadedFiles {
       server = nil
     }
 
-    var configuration = TLSConfiguration.makeClientConfiguration()
+    var configuration = TLSConfiguration.client()
     try restrict(&configuration)
     let shown = try chain(options.clientCertificateFile, options.clientKeyFile) ?? own
     if let (certificates, key) = shown {

@@ -1,4 +1,5 @@
 import Foundation
+import NIOSSL
 import SwiftASN1
 import X509
 
@@ -44,9 +45,10 @@ struct RevocationList {
     }
   }
 
-  func contains(_ certificate: CertificateIdentity) -> Bool {
-    certificate.issuer == issuer
-      && serialNumbers.contains(Self.trimmed(certificate.serialNumber))
+  /// A certificate with a listed serial number counts as revoked if its issuer can't be read.
+  func contains(_ certificate: NIOSSLCertificate) -> Bool {
+    serialNumbers.contains(Self.trimmed(certificate.serialNumber))
+      && (try? Certificate(derEncoded: certificate.toDERBytes()).issuer) ?? issuer == issuer
   }
 
   /// A number's bytes without leading zeros, so that two ways to write it are equal.

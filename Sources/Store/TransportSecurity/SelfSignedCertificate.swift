@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import Primitives
 import SwiftASN1
 import X509
 
@@ -24,8 +25,8 @@ public enum SelfSignedCertificate {
     let key = P256.Signing.PrivateKey()
     let name = try DistinguishedName { OrganizationName("martlet") }
     let names = hosts.map { host in
-      CertificateIdentity.addressBytes(host).map {
-        GeneralName.ipAddress(ASN1OctetString(contentBytes: $0[...]))
+      IPAddress(host).map {
+        GeneralName.ipAddress(ASN1OctetString(contentBytes: $0.bytes[...]))
       } ?? .dnsName(host)
     }
     let now = Date()

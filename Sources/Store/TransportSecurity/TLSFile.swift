@@ -1,5 +1,6 @@
 import Foundation
 import NIOSSL
+import TLSTrust
 import TextFiles
 
 /// Reads files of certificates and keys. Every error names the file and what is wrong with it.
@@ -36,9 +37,8 @@ public enum TLSFile {
 
   /// Why peers will reject the file's certificate as a server or client certificate; nil if no problem is found.
   public static func doubt(_ path: String, isServer: Bool) -> String? {
-    let use = isServer ? CertificateUse.server(host: nil) : .client
     guard let certificate = try? certificates(path).first,
-      let refusal = try? use.refusal(of: CertificateIdentity(certificate).certificate)
+      let refusal = TrustStore.fault(of: certificate, as: isServer ? .server(host: nil) : .client)
     else { return nil }
     return "\(path) is not a valid certificate for a TLS \(isServer ? "server" : "client"): \(refusal)"
   }

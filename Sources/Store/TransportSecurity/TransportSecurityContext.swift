@@ -3,6 +3,7 @@ import NIOCore
 import NIOSSL
 import NIOTLS
 import Synchronization
+import TLSTrust
 
 /// Secures the connections of one port by TLS.
 ///
@@ -51,17 +52,12 @@ public final class TransportSecurityContext: Sendable {
     guard let context = files.server else {
       throw TransportSecurityError("there is no certificate to serve TLS with")
     }
-    let handler =
-      if let listed = files.listed {
-        NIOSSLServerHandler(context: context) { listed.verify($0, for: .client, $1) }
-      } else {
-        NIOSSLServerHandler(context: context)
-      }
+    let (handler, follower) = context.serverHandlers()
     try channel.pipeline.syncOperations.addHandlers(
       [
-        handler,
+        handler, follower,
         HandshakeGuard(
-          options: options, revoked: files.revoked, verifies: options.verifiesClients, use: .client,
+          options: options, revoked: files.revoked, verifies: options.verifiesClients,
           onFailure: connections.ended, onIdentity: onIdentity),
       ], position: position)
   }
@@ -69,21 +65,11 @@ public final class TransportSecurityContext: Sendable {
   /// Adds TLS to a connection that is being opened to `host`. On its event loop, before other handlers.
   public func secureDialled(_ channel: any Channel, host: String) throws {
     let files = current()
-    // An address can't be asked for by name; it is checked against the address connected to.
-    let name = CertificateIdentity.addressBytes(host) == nil ? host : nil
     let pipeline = channel.pipeline.syncOperations
-    let handler =
-      if let listed = files.listed {
-        try NIOSSLClientHandler(context: files.client, serverHostname: name) {
-          listed.verify($0, for: .server(host: host), $1)
-        }
-      } else {
-        try NIOSSLClientHandler(context: files.client, serverHostname: name)
-      }
-    try pipeline.addHandler(handler)
+    try pipeline.addHandlers(files.client.clientHandlers(for: host))
     try pipeline.addHandler(
       HandshakeGuard(
-        options: options, revoked: files.revoked, verifies: !options.isSelfSigned, use: .server(host: host),
+        options: options, revoked: files.revoked, verifies: !options.isSelfSigned,
         onFailure: { [log] remote, reason in
           log.warning(
             "a TLS handshake failed",
@@ -136,8 +122,6 @@ final class HandshakeGuard: ChannelInboundHandler {
   private let options: TLSOptions
   private let revoked: RevocationList?
   private let verifies: Bool
-  /// What the other side shows its certificate for.
-  private let use: CertificateUse
   /// Told of a connection that is ended, and why.
   private let onFailure: (SocketAddress?, String) -> Void
   private let onIdentity: (((any Channel), String?) -> Void)?
@@ -146,14 +130,13 @@ final class HandshakeGuard: ChannelInboundHandler {
   private var isEnded = false
 
   init(
-    options: TLSOptions, revoked: RevocationList?, verifies: Bool, use: CertificateUse,
+    options: TLSOptions, revoked: RevocationList?, verifies: Bool,
     onFailure: @escaping (SocketAddress?, String) -> Void,
     onIdentity: (((any Channel), String?) -> Void)?
   ) {
     self.options = options
     self.revoked = revoked
     self.verifies = verifies
-    self.use = use
     self.onFailure = onFailure
     self.onIdentity = onIdentity
   }
@@ -200,23 +183,10 @@ final class HandshakeGuard: ChannelInboundHandler {
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
     if !isDone {
-      return end(context, "the TLS handshake failed: \(reason(for: error, context))")
+      let reason: String = (error as? CertificateRefusal)?.reason ?? ConnectionFailureText.plain("\(error)")
+      return end(context, "the TLS handshake failed: \(reason)")
     }
     context.fireErrorCaught(error)
-  }
-
-  /// BoringSSL doesn't say why it refuses a certificate.
-  private func reason(for error: any Error, _ context: ChannelHandlerContext) -> String {
-    let text = TLSFailure.plain("\(error)")
-    guard text == "certificate verify failed",
-      let shown = try? context.pipeline.syncOperations.handler(type: NIOSSLHandler.self).peerCertificate,
-      let identity = try? CertificateIdentity(shown)
-    else { return text }
-    let name = identity.commonName.map { "the certificate of \($0.debugDescription)" } ?? "the remote certificate"
-    if let refusal = use.refusal(of: identity.certificate) { return "\(name) can't be used: \(refusal)" }
-    let trusted = options.trustedCAFile.map { "the CAs in \($0)" } ?? "the system's trusted CAs"
-    if case .server(let host?) = use, !identity.isValid(for: host) { return "\(name) is not valid for \(host)" }
-    return "\(name) is not signed by any of \(trusted)"
   }
 
   /// Nothing may pass before the certificate was looked at.
@@ -229,22 +199,22 @@ final class HandshakeGuard: ChannelInboundHandler {
     guard let certificate = handler.peerCertificate else {
       throw TransportSecurityError("the other side presented no certificate")
     }
-    let identity = try CertificateIdentity(certificate)
-    if revoked?.contains(identity) == true {
+    let commonName: String? = certificate.subjectCommonName
+    if revoked?.contains(certificate) == true {
       throw TransportSecurityError(
         "the certificate with serial number \(certificate.serialNumber) is revoked")
     }
     if !options.allowedCommonNames.isEmpty {
-      guard let name = identity.commonName, options.allowedCommonNames.contains(name) else {
+      guard let name = commonName, options.allowedCommonNames.contains(name) else {
         throw TransportSecurityError(
-          "the certificate's common name \(identity.commonName ?? "(none)") is not allowed")
+          "the certificate's common name \(commonName ?? "(none)") is not allowed")
       }
     }
     if !options.allowedHostnames.isEmpty,
-      !options.allowedHostnames.contains(where: { identity.isValid(for: $0) })
+      !options.allowedHostnames.contains(where: { certificate.isValid(for: $0) })
     {
       throw TransportSecurityError("the certificate matches none of the allowed host names")
     }
-    onIdentity?(context.channel, identity.commonName)
+    onIdentity?(context.channel, commonName)
   }
 }

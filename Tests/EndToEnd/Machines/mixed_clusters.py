@@ -244,7 +244,7 @@ def real_node(control: Machine, worker: Machine) -> None:
     up.wait()
     verifying = f"apiserver.kubelet-certificate-authority={data}/pki/ca.crt"
     control.start([*up_command, "--extra-config", verifying], log="up").wait_for_text("KUBECONFIG")
-    assert "CERTIFICATE_VERIFY_FAILED" in (refusal := cluster.kubectl("logs web", check=False)), refusal
+    assert "failed to verify certificate" in (refusal := cluster.kubectl("logs web", check=False)), refusal
     kubelet.send(15)
     kubelet.wait()
     worker.start([*command, "--rotate-server-certificates"], log="kubelet")

@@ -47,7 +47,7 @@ struct SecurityTests {
     let stranger = suspicious
     let distrust = await #expect(throws: EtcdClientError.self) { try await stranger.put("work/a", "3") }
     #expect(distrust?.code == .unavailable)
-    #expect(distrust?.message.hasSuffix("TLS: certificate verify failed") == true, "\(String(describing: distrust))")
+    #expect(distrust?.message.hasSuffix("is an unknown CA") == true, "\(String(describing: distrust))")
 
     // The store forgets a token that nobody used for a second.
     let watcher = try client("worker", "secret")

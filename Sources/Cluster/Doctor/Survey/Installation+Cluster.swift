@@ -7,6 +7,7 @@ import Linux
 import Machines
 import NIOSSL
 import Primitives
+import TLSTrust
 import TransportSecurity
 
 extension Installation {
@@ -33,7 +34,7 @@ extension Installation {
       // A member's client port is its peer port minus one.
       let url = member.clientURL ?? "http://\(member.host):\((URL(string: member.peerURL)?.port ?? 0) - 1)"
       var facts = StoreFacts.Member(name: member.name, url: url, isLearner: member.isLearner)
-      do { _ = try await members(at: url) } catch { facts.error = TLSFailure.plain("\(error)") }
+      do { _ = try await members(at: url) } catch { facts.error = ConnectionFailureText.plain("\(error)") }
       return facts
     }
     return StoreFacts(members: asked, hasQuorum: views.contains(where: \.hasQuorum)).findings
@@ -64,7 +65,7 @@ extension Installation {
             .text(Self.readiness)
         }
         return APIFacts.Server(url: "\(server)", status: status, text: text)
-      } catch { return APIFacts.Server(url: "\(server)", text: TLSFailure.plain("\(error)")) }
+      } catch { return APIFacts.Server(url: "\(server)", text: ConnectionFailureText.plain("\(error)")) }
     }
     // Machines that have left stay on the list of servers.
     guard servers.contains(where: { $0.status == nil }), let ready = servers.first(where: { $0.status == 200 }),
@@ -131,7 +132,8 @@ extension Installation {
       let list = try await Self.answer(within: timeout * 0.6) { try await client.list(.nodes, resourceVersion: "0") }
       return list["items"].elements.map(NodeView.init)
     } catch {
-      throw Finding.skipped("NoAPI", TLSFailure.plain("cannot list the nodes: \(error)"), remedy: "see the 'api' check")
+      throw Finding.skipped(
+        "NoAPI", ConnectionFailureText.plain("cannot list the nodes: \(error)"), remedy: "see the 'api' check")
     }
   }
 
@@ -140,8 +142,7 @@ extension Installation {
   private static func askAnonymously(
     _ server: Kubeconfig.Server
   ) async throws -> (answer: (status: Int, text: String), date: String?) {
-    var tls = TLSConfiguration.makeClientConfiguration()
-    (tls.certificateVerification, tls.trustRoots) = (.none, .certificates([]))
+    let tls: TLSConfiguration = .client(verifies: false)
     let pool = try HTTPConnectionPool(settings: .init(host: server.host, port: server.port, tls: tls))
     defer { pool.close() }
     let response = try await pool.send(OutgoingRequest(method: "GET", target: readiness), isRepeatable: false)

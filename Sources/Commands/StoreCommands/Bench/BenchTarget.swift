@@ -5,9 +5,9 @@ import EtcdTransport
 import Foundation
 import Linux
 import LoadGenerator
-import NIOSSL
 import Primitives
 import SwiftProtobuf
+import TLSTrust
 
 /// The store under test in `martlet bench`. The benchmark's keys are deleted from it afterwards.
 struct BenchTarget {
@@ -93,7 +93,7 @@ struct BenchTarget {
 
   private func servers() throws -> [WriteLoad.Server] {
     try settings.endpoints.map { endpoint in
-      let tls = endpoint.isSecure ? try NIOSSLContext(configuration: settings.tls.configuration(for: ["h2"])) : nil
+      let tls = endpoint.isSecure ? try TLSContext(settings.tls.configuration(for: ["h2"])) : nil
       return WriteLoad.Server(host: endpoint.host, port: endpoint.port, tls: tls)
     }
   }

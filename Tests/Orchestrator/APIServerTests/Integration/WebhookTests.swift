@@ -193,7 +193,8 @@ struct WebhookTests {
         try await client.create(.secrets, namespace: "default", ["metadata": ["name": "s"]])
       }
       #expect(refused.code == 500)
-      #expect(refused.message.hasSuffix(": tls: failed to verify certificate"))
+      #expect(
+        refused.message.contains(": tls: failed to verify certificate: ") && refused.message.hasSuffix("unknown CA"))
       #expect(webhook.requests.isEmpty)
     }
   }

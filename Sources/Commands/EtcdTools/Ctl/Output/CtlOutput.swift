@@ -1,4 +1,5 @@
 import Synchronization
+import TLSTrust
 import TransportSecurity
 
 #if canImport(Glibc)
@@ -31,6 +32,6 @@ public enum CtlOutput {
     let doubt = certificateDoubt.withLock { $0 }.map { " (\($0))" } ?? ""
     complain(
       #"{"level":"warn","msg":"the store gave no answer","error":"#
-        + "\(GoJSON.string(TLSFailure.plain(message) + doubt))}")
+        + "\(GoJSON.string(ConnectionFailureText.plain(message) + doubt))}")
   }
 }

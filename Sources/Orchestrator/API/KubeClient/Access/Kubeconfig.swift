@@ -3,6 +3,7 @@ import HTTP1Client
 import KubeAPI
 import NIOSSL
 import Primitives
+import TLSTrust
 
 /// Where an API server is and how to prove oneself to it, as a kubeconfig file says.
 ///
@@ -15,6 +16,8 @@ public struct Kubeconfig: Sendable, Equatable {
   public var keyPEM: [UInt8]?
   public var token: String?
   public var skipsVerification = false
+  /// The context's namespace, which is the default of commands that people type.
+  public var namespace: String?
   /// `tls-server-name`: what servers' certificates must be for; nil for each server's host.
   var serverName: String?
   var proxy: HTTPProxy?
@@ -67,18 +70,10 @@ public struct Kubeconfig: Sendable, Equatable {
 
   /// The TLS side of it.
   func tlsConfiguration() throws -> TLSConfiguration {
-    var tls = TLSConfiguration.makeClientConfiguration()
-    if let authorityPEM {
-      tls.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(authorityPEM))
-    }
+    func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
+    var tls: TLSConfiguration = try .client(trusting: authorityPEM.map(text) ?? "", protocols: ["http/1.1"])
     if skipsVerification { tls.certificateVerification = .none }
-    if let certificatePEM, let keyPEM {
-      tls.certificateChain = try NIOSSLCertificate.fromPEMBytes(certificatePEM).map {
-        .certificate($0)
-      }
-      tls.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: keyPEM, format: .pem))
-    }
-    tls.applicationProtocols = ["http/1.1"]
+    if let certificatePEM, let keyPEM { try tls.present(certificate: text(certificatePEM), key: text(keyPEM)) }
     return tls
   }
 }

@@ -64,7 +64,6 @@ final class ServerPool: Sendable {
       settings.idleConnections = Limits.idleConnections
       settings.bodyTimeout = Limits.silence
       settings.serverName = configuration.serverName
-      settings.requiresServerName = configuration.serverName != nil
       settings.proxy = configuration.proxy
       return try connect(settings)
     }

@@ -5,6 +5,7 @@ import NIOSSL
 import NIOTLS
 import Primitives
 import SwiftASN1
+import TLSTrust
 import X509
 
 /// Finds the addresses that a node's serving certificate may name.
@@ -47,10 +48,10 @@ enum NodeAddressProof {
   /// - Parameter roots: the cluster's CAs, in PEM.
   static func proven(_ candidates: [SocketAddress], subject: DistinguishedName, roots: String) async throws -> [String]
   {
-    var configuration = TLSConfiguration.makeClientConfiguration()
+    var configuration = TLSConfiguration.client()
     configuration.certificateVerification = .noHostnameVerification
     configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(roots.utf8)))
-    let tls = try NIOSSLContext(configuration: configuration)
+    let tls = try TLSContext(configuration)
     var proven: [String] = []
     for (address, answer) in candidates.map({ ($0.ipAddress, certificate(at: $0, tls)) }) {
       let shown = try? await Certificate(derEncoded: answer.get())
@@ -59,15 +60,14 @@ enum NodeAddressProof {
     return proven
   }
 
-  private static func certificate(at address: SocketAddress, _ tls: NIOSSLContext) -> EventLoopFuture<[UInt8]> {
+  private static func certificate(at address: SocketAddress, _ tls: TLSContext) -> EventLoopFuture<[UInt8]> {
     let loop = MultiThreadedEventLoopGroup.singleton.next()
     let answer = loop.makePromise(of: [UInt8].self)
     loop.scheduleTask(in: timeout) { answer.fail(ChannelError.connectTimeout(timeout)) }
     ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
       answer.futureResult.whenComplete { _ in channel.close(promise: nil) }
       return loop.makeCompletedFuture {
-        try channel.pipeline.syncOperations.addHandlers(
-          NIOSSLClientHandler(context: tls, serverHostname: nil), Handshake(answer))
+        try channel.pipeline.syncOperations.addHandlers(tls.clientHandlers(for: nil) + [Handshake(answer)])
       }
     }.connect(to: address).cascadeFailure(to: answer)
     return answer.futureResult

@@ -5,7 +5,7 @@ import NIOPosix
 import NIOSSL
 import Primitives
 import Synchronization
-import TextFiles
+import TLSTrust
 
 /// Connections to programs that extend this server: webhooks, and servers of other API groups. All speak HTTPS.
 ///
@@ -107,8 +107,7 @@ package final class ExtensionConnections: Sendable {
     let server = Server(
       address: addresses[0], name: target.host, authority: place.authority, isVerified: place.isVerified,
       timeout: timeout)
-    let context = try NIOSSLContext(
-      configuration: Self.configuration(for: server, state.withLock { $0.credential }))
+    let context = try TLSContext(Self.configuration(for: server, state.withLock { $0.credential }))
     return try await NodeConnector.upgrade(
       head, host: server.address.host, port: server.address.port, tls: context, serverName: server.name, node: nil,
       group: .singleton)
@@ -137,20 +136,9 @@ package final class ExtensionConnections: Sendable {
   private static func configuration(
     for server: Server, _ credential: ClusterPKI.Credential?
   ) throws -> TLSConfiguration {
-    var tls = TLSConfiguration.makeClientConfiguration()
-    tls.applicationProtocols = ["http/1.1"]
-    if !server.authority.isEmpty {
-      tls.trustRoots = .certificates(
-        try NIOSSLCertificate.fromPEMBytes(PEM.normalized(bytes: Array(server.authority.utf8))))
-    }
+    var tls: TLSConfiguration = try .client(trusting: server.authority, protocols: ["http/1.1"])
     if !server.isVerified { tls.certificateVerification = .none }
-    if let credential {
-      tls.certificateChain = try NIOSSLCertificate.fromPEMBytes(
-        Array(credential.certificatePEM.utf8)
-      ).map { .certificate($0) }
-      tls.privateKey = .privateKey(
-        try NIOSSLPrivateKey(bytes: Array(credential.keyPEM.utf8), format: .pem))
-    }
+    if let credential { try tls.present(certificate: credential.certificatePEM, key: credential.keyPEM) }
     return tls
   }
 }

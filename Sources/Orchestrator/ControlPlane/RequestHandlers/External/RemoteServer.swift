@@ -4,7 +4,7 @@ import NIOCore
 import NIOSSL
 import Primitives
 import Synchronization
-import TextFiles
+import TLSTrust
 
 /// Why an OpenID provider or a webhook gave no usable answer, or why a token is refused.
 package struct AccessFailure: MessageError, CustomStringConvertible {
@@ -45,15 +45,9 @@ package final class RemoteServer: Sendable {
 
   /// - Parameter bundle: CA certificates in PEM; empty for those of the machine.
   package static func tls(trusting bundle: String) throws -> TLSConfiguration {
-    var tls = TLSConfiguration.makeClientConfiguration()
-    tls.minimumTLSVersion = .tlsv12
-    tls.applicationProtocols = ["http/1.1"]
-    if bundle.isEmpty { return tls }
-    guard let roots = try? NIOSSLCertificate.fromPEMBytes(Array(PEM.normalized(bundle).utf8)), !roots.isEmpty else {
-      throw ConfigurationError("the CA bundle has no certificate in PEM")
+    do { return try .client(trusting: bundle, protocols: ["http/1.1"]) } catch {
+      throw ConfigurationError(error.description)
     }
-    tls.trustRoots = .certificates(roots)
-    return tls
   }
 
   /// Sends a POST, or without a body a GET, which follows redirects to https URLs.
@@ -73,8 +67,7 @@ package final class RemoteServer: Sendable {
     let shown = body.isEmpty ? url.description : url.origin
     let answer: (status: Int, body: [UInt8])?
     do { answer = try await within(timeout) { try await self.exchange(request, url) } } catch {
-      guard "\(error)".contains("CERTIFICATE_VERIFY_FAILED") else { throw AccessFailure(shown, cause: error) }
-      throw AccessFailure("\(shown): its certificate is from an unknown CA, or has expired").caused(by: error)
+      throw AccessFailure(shown, cause: error)
     }
     guard let answer else { throw AccessFailure("\(shown) did not answer within \(timeout)") }
     if (200...299).contains(answer.status) { return (try? Value(json: answer.body)) ?? .null }

@@ -5,6 +5,7 @@ import KubeAPI
 import KubeYAML
 import NIOSSL
 import Primitives
+import TLSTrust
 import TextFiles
 
 /// A webhook for authentication, authorization or auditing, as a file in kubeconfig format describes it.
@@ -61,12 +62,10 @@ package struct WebhookEndpoint: Sendable {
     if try cluster["insecure-skip-tls-verify"].text() == "true" { tls.certificateVerification = .none }
     let (certificate, key) = (try pem(user, "client-certificate"), try pem(user, "client-key"))
     if !certificate.isEmpty || !key.isEmpty {
-      guard !certificate.isEmpty, !key.isEmpty,
-        let chain = try? NIOSSLCertificate.fromPEMBytes(Array(certificate.utf8)),
-        let key = try? NIOSSLPrivateKey(bytes: Array(key.utf8), format: .pem)
-      else { throw user.error("client-certificate and client-key must both be given, in PEM") }
-      (tls.certificateChain, tls.privateKey) = (chain.map { .certificate($0) }, .privateKey(key))
-      if (try? NIOSSLContext(configuration: tls)) == nil { throw user.error("client-key is not the certificate's key") }
+      guard (try? tls.present(certificate: certificate, key: key)) != nil else {
+        throw user.error("client-certificate and client-key must both be given, in PEM")
+      }
+      if (try? TLSContext(tls)) == nil { throw user.error("client-key is not the certificate's key") }
     }
     let name = try cluster["tls-server-name"].text()
     server = RemoteServer(tls: tls, serverName: name.isEmpty ? nil : name, proxy: proxy)

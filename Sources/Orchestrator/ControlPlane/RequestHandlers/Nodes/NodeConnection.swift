@@ -8,6 +8,7 @@ import NIOSSL
 import NIOTLS
 import PKI
 import Synchronization
+import TLSTrust
 
 /// Requests from the API server to a node's port: HTTPS with the API server's client certificate.
 ///
@@ -24,22 +25,21 @@ package final class NodeConnector: Sendable {
   /// The same client certificate, with three opinions of the server's.
   private struct Contexts {
     /// Trusts the cluster's authority, and that of `--kubelet-certificate-authority`.
-    let cluster: NIOSSLContext
+    let cluster: TLSContext
     /// Trusts the latter alone; nil without the flag.
-    let kubelets: NIOSSLContext?
-    let unverified: NIOSSLContext
+    let kubelets: TLSContext?
+    let unverified: TLSContext
 
     init(_ credential: ClusterPKI.Credential, _ authority: String, _ options: KubeletOptions) throws {
-      func context(trusting authorities: String?) throws -> NIOSSLContext {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.trustRoots = .certificates(
-          try authorities.map { try NIOSSLCertificate.fromPEMBytes(Array($0.utf8)) } ?? [])
-        // `NodeIdentity` checks the name.
-        configuration.certificateVerification = authorities == nil ? .none : .noHostnameVerification
-        configuration.certificateChain = try NIOSSLCertificate.fromPEMBytes(Array(credential.certificatePEM.utf8))
-          .map { .certificate($0) }
-        configuration.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: Array(credential.keyPEM.utf8), format: .pem))
-        return try NIOSSLContext(configuration: configuration)
+      func context(trusting authorities: String?) throws -> TLSContext {
+        var configuration: TLSConfiguration = .client(verifies: false)
+        if let authorities {
+          configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMBytes(Array(authorities.utf8)))
+          // `NodeIdentity` checks the name.
+          configuration.certificateVerification = .noHostnameVerification
+        }
+        try configuration.present(certificate: credential.certificatePEM, key: credential.keyPEM)
+        return try TLSContext(configuration)
       }
       cluster = try context(trusting: authority + "\n" + (options.authorityPEM ?? ""))
       kubelets = try options.authorityPEM.map(context)
@@ -105,7 +105,7 @@ package final class NodeConnector: Sendable {
   package func address(of node: Value) -> Address? { Address(node: node, preferring: options.preferredAddressTypes) }
 
   /// How a node's certificate is verified, and what it must say; nil for anything.
-  func trust(in address: Address) -> (context: NIOSSLContext, identity: NodeIdentity?) {
+  func trust(in address: Address) -> (context: TLSContext, identity: NodeIdentity?) {
     let contexts = contexts.withLock { $0 }
     if address.isKubelet {
       guard let verifying = contexts.kubelets else { return (contexts.unverified, nil) }
@@ -139,8 +139,7 @@ package final class NodeConnector: Sendable {
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           let pipeline = channel.pipeline.syncOperations
-          try pipeline.addHandler(
-            try NIOSSLClientHandler(context: context, serverHostname: nil))
+          try pipeline.addHandlers(context.clientHandlers(for: nil))
           try pipeline.addHTTPClientHandlers()
           try pipeline.addHandler(
             NodeExchange(head, body: body, node: identity, answer: answer))

@@ -2,6 +2,7 @@ import HTTPServer
 import NIOCore
 import NIOSSL
 import PKI
+import TLSTrust
 
 /// The identity that a node's serving certificate must prove.
 ///
@@ -31,7 +32,7 @@ enum NodeIdentity: Sendable {
       case .key(let hash):
         CertificateText.publicKeyHash(der: certificate) == hash ? nil : "does not have the key that the node announced"
       case .host(let host):
-        CertificateText.isValid(der: certificate, for: host) ? nil : "has no certificate for \(host)"
+        handler?.peerCertificate?.isValid(for: host) == true ? nil : "has no certificate for \(host)"
       }
     return problem.map { HTTPServerError(.connectionClosed, "the server at the node's address \($0)") }
   }

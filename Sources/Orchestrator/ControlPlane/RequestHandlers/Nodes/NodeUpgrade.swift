@@ -5,6 +5,7 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import NIOTLS
+import TLSTrust
 
 /// What a node says to a request to leave HTTP.
 enum NodeUpgradeAnswer: Sendable {
@@ -66,11 +67,9 @@ extension NodeConnector {
   ///   - node: whose certificate the server must show; nil for any that `tls` takes.
   ///   - candidates: addresses to try instead of `host`.
   static func upgrade(
-    _ head: HTTPRequestHead, host: String, port: Int, tls: NIOSSLContext?, serverName: String? = nil,
+    _ head: HTTPRequestHead, host: String, port: Int, tls: TLSContext?, serverName: String? = nil,
     node: NodeIdentity?, candidates: [SocketAddress] = [], group: MultiThreadedEventLoopGroup
   ) async throws -> NodeUpgradeAnswer {
-    // An address isn't allowed as the name that SNI asks for; it is verified all the same.
-    let name = serverName.flatMap { (try? SocketAddress(ipAddress: $0, port: 0)) == nil ? $0 : nil }
     // The answer may come or fail at any time from here on.
     let loop = group.next()
     let promise = loop.makePromise(of: NodeUpgradeAnswer.self)
@@ -84,9 +83,7 @@ extension NodeConnector {
         .channelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {
             let pipeline = channel.pipeline.syncOperations
-            if let tls {
-              try pipeline.addHandler(try NIOSSLClientHandler(context: tls, serverHostname: name))
-            }
+            if let tls { try pipeline.addHandlers(tls.clientHandlers(for: serverName)) }
             let encoder = HTTPRequestEncoder()
             let decoder = ByteToMessageHandler(
               HTTPResponseDecoder(leftOverBytesStrategy: .forwardBytes))

@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import NIOSSL
 import Primitives
+import TLSTrust
 
 /// `pods/NAME/proxy/…` and `services/NAME/proxy/…`: what a pod answers, for who reaches this server alone.
 /// Source: Kubernetes, "Access Services Running on Clusters".
@@ -52,18 +53,13 @@ struct ProxyHandler: Sendable {
   private func upgrade(_ exchange: ProxyExchange, isSecure: Bool) async throws -> HTTPResponse {
     try await NodeConnector.upgrade(
       exchange.upgrade, host: exchange.address.host, port: exchange.address.port,
-      tls: isSecure ? try NIOSSLContext(configuration: Self.anyCertificate) : nil, node: nil,
+      tls: isSecure ? try TLSContext(Self.anyCertificate) : nil, node: nil,
       group: .singleton
     ).response
   }
 
   /// Pods have certificates of any authority, and of names of their own.
-  private static var anyCertificate: TLSConfiguration {
-    var tls = TLSConfiguration.makeClientConfiguration()
-    tls.applicationProtocols = ["http/1.1"]
-    tls.certificateVerification = .none
-    return tls
-  }
+  private static var anyCertificate: TLSConfiguration { .client(verifies: false, protocols: ["http/1.1"]) }
 
   /// Where one of a Service's pods listens.
   private func podAddress(

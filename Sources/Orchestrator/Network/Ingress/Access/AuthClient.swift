@@ -6,6 +6,7 @@ import NIOCore
 import NIOSSL
 import Primitives
 import ReverseProxy
+import TLSTrust
 
 /// Calls external authentication services.
 ///
@@ -82,10 +83,9 @@ actor AuthClient {
     let verifies = !isOwnHost && inCluster == nil
     let key = "\(server.origin) \(address) \(verifies)"
     if let pool = pools[key] { return pool }
-    var tls = TLSConfiguration.makeClientConfiguration()
-    if !verifies { (tls.certificateVerification, tls.trustRoots) = (.none, .certificates([])) }
+    let tls: TLSConfiguration = .client(verifies: verifies)
     var settings = HTTPConnectionPool.Settings(host: "\(address)", port: server.port, tls: server.isSecure ? tls : nil)
-    (settings.serverName, settings.requiresServerName) = (server.host, true)
+    settings.serverName = server.host
     let pool = try HTTPConnectionPool(settings: settings)
     if pools.count >= Limits.servers { pools.popFirst()?.value.close() }
     pools[key] = pool

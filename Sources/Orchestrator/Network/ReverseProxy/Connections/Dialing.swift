@@ -2,21 +2,21 @@ import Glibc
 import NIOCore
 import NIOPosix
 import NIOSSL
+import TLSTrust
 
 /// TLS towards backends. Their certificates are not checked: pods have none for their addresses.
 struct BackendTLS: Sendable {
-  let http1: NIOSSLContext
-  let http2: NIOSSLContext
+  let http1: TLSContext
+  let http2: TLSContext
 
   init() throws {
-    var configuration = TLSConfiguration.makeClientConfiguration()
-    configuration.certificateVerification = .none
-    configuration.trustRoots = .certificates([])
+    var configuration = TLSConfiguration.client(verifies: false, protocols: ["http/1.1"])
+    // Old applications in pods may speak nothing newer, and these connections stay inside of the cluster.
+    configuration.minimumTLSVersion = .tlsv1
     configuration.shutdownTimeout = .seconds(1)
-    configuration.applicationProtocols = ["http/1.1"]
-    http1 = try NIOSSLContext(configuration: configuration)
+    http1 = try TLSContext(configuration)
     configuration.applicationProtocols = ["h2"]
-    http2 = try NIOSSLContext(configuration: configuration)
+    http2 = try TLSContext(configuration)
   }
 }
 
@@ -42,7 +42,7 @@ extension ProxyLoop {
         channel.eventLoop.makeCompletedFuture {
           let pipeline = channel.pipeline.syncOperations
           try pipeline.addHandler(DirectWriter())
-          if let tls { try pipeline.addHandler(NIOSSLClientHandler(context: tls, serverHostname: nil)) }
+          if let tls { try pipeline.addHandlers(tls.clientHandlers(for: nil)) }
           try pipeline.addHandler(handler.value)
         }
       }

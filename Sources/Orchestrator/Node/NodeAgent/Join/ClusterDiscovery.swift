@@ -7,6 +7,7 @@ import NIOSSL
 import PKI
 import Primitives
 import SwiftASN1
+import TLSTrust
 import TextFiles
 import X509
 
@@ -117,13 +118,9 @@ public struct ClusterDiscovery: Sendable {
 
   /// - Parameter roots: nil to verify nothing.
   private func clusterInfo(roots: [Certificate]? = nil) async throws -> (map: Value, date: String?) {
-    var tls = TLSConfiguration.makeClientConfiguration()
-    if let roots {
-      tls.trustRoots = .certificates(
-        try roots.flatMap { try NIOSSLCertificate.fromPEMBytes(Array(CertificateText.pem($0).utf8)) })
-    } else {
-      tls.certificateVerification = .none
-    }
+    let tls: TLSConfiguration =
+      try roots.map { try .client(trusting: $0.map(CertificateText.pem).joined(separator: "\n")) }
+      ?? .client(verifies: false)
     do {
       var settings = HTTPConnectionPool.Settings(host: server.host, port: server.port, tls: tls)
       settings.bodyTimeout = Self.patience

@@ -9,6 +9,7 @@ import NIOCore
 import NIOPosix
 import NIOSSL
 import Primitives
+import TLSTrust
 
 /// Carries probes and lifecycle hooks out: runs a program, asks over HTTP or gRPC, connects.
 ///
@@ -115,12 +116,8 @@ struct HandlerRunner: Sendable {
     if let header = headers.first(where: { $0.value.utf8.contains { $0 < 0x20 && $0 != 0x09 } }) {
       throw HookFailure(description: "net/http: invalid header field value for \"\(header.name)\"")
     }
-    var tls: TLSConfiguration?
-    if target.isSecure {
-      // A probe asks whether somebody answers, not who it is.
-      tls = .makeClientConfiguration()
-      tls?.certificateVerification = .none
-    }
+    // A probe asks whether somebody answers, not who it is.
+    let tls: TLSConfiguration? = target.isSecure ? .client(verifies: false) : nil
     var settings = HTTPConnectionPool.Settings(host: target.host, port: target.port, tls: tls)
     settings.connectTimeout = TimeAmount(max(connectTimeout, .milliseconds(1)))
     settings.idleConnections = 0

@@ -1,5 +1,6 @@
 import NIOSSL
 import Primitives
+import TLSTrust
 import TextFiles
 
 /// The TLS settings for a registry: the CAs that the node trusts, and the client certificate that it presents.
@@ -15,15 +16,7 @@ struct RegistryTLS: Sendable, Equatable {
   ///
   /// - Throws: ``ImageError`` that names the file that can't be used.
   func configuration() throws -> TLSConfiguration {
-    var configuration = TLSConfiguration.makeClientConfiguration()
-    // BoringSSL's default list, with P-521 and Ed25519 added.
-    configuration.verifySignatureAlgorithms = [
-      .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
-      .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512, .ed25519, .rsaPkcs1Sha1,
-    ]
-    // In TLS 1.2 the certificate's curve must be among these, too.
-    configuration.curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
-    if skipsVerification { configuration.certificateVerification = .none }
+    var configuration: TLSConfiguration = .client(verifies: !skipsVerification)
     configuration.additionalTrustRoots = try authorities.map { .certificates(try Self.certificates(in: $0)) }
     guard let clientCertificate else { return configuration }
     let keyPath = clientKey ?? clientCertificate

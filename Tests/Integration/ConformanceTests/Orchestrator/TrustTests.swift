@@ -1,0 +1,10 @@
+import TestKit
+import Testing
+
+@Suite(.needs("martlet", "cluster", "openssl", "kubectl")) struct TrustTests {
+  @Test func `every part that speaks TLS trusts what Go trusts`() throws {
+    let outcome = try Program(path: Peers.repository + "/Tests/EndToEnd/Access/trust.py").run(
+      [try #require(Peers.martlet).path, try #require(Peers.kubectl).path], seconds: 600)
+    #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
+  }
+}
