@@ -161,8 +161,23 @@ public final class StoreClient: Sendable {
 
   /// Changes a key if it is at the expected revision. Never tried again where its outcome is unknown.
   public func swap(_ swap: StoreSwap) async throws(StoreError) -> StoreSwapOutcome {
-    try StoreMessages.swapOutcome(
+    if swap.companions.count > LargeSwap.companions { return try await perform(LargeSwap(swap)) }
+    return try StoreMessages.swapOutcome(
       try await call("/etcdserverpb.KV/Txn", StoreMessages.swap(swap), isSafe: false), of: swap)
+  }
+
+  private func perform(_ large: LargeSwap) async throws(StoreError) -> StoreSwapOutcome {
+    var swap: StoreSwap = large.rest
+    for (prefix, keys) in large.claims {
+      var query: StoreQuery = StoreQuery(.prefix(prefix))
+      query.keysOnly = true
+      let page: StorePage = try await read(query)
+      let taken: [[UInt8]] = page.records.map(\.key).filter(keys.contains)
+      if !taken.isEmpty { return .taken(keys: taken) }
+      swap.companions.append(.unwritten(prefix: prefix, since: page.revision))
+    }
+    let request: [UInt8] = StoreMessages.swap(swap) + large.operations
+    return try StoreMessages.swapOutcome(try await call("/etcdserverpb.KV/Txn", request, isSafe: false), of: swap)
   }
 
   /// Sets a key, whatever it was.

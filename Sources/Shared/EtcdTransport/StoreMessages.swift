@@ -66,10 +66,12 @@ public enum StoreMessages {
   }
 
   private static func append(_ companion: StoreSwap.Companion, to output: inout [UInt8]) {
+    appendChange(of: companion, to: &output)
     switch companion {
-    case .claim(let key, let value): append(key, at: .zero, value, to: &output)
-    case .replace(let key, let expected, let value): append(key, at: expected, value, to: &output)
-    case .unchanged(let key, let expected): append(key, at: expected, nil, to: &output)
+    case .release: break
+    case .claim(let key, _): appendCondition(key, at: .zero, to: &output)
+    case .replace(let key, let expected, _), .unchanged(let key, let expected):
+      appendCondition(key, at: expected, to: &output)
     case .unwritten(let prefix, let revision):
       let range = StoreRange.prefix(prefix)
       range.first.withUnsafeBytes { first in
@@ -83,6 +85,21 @@ public enum StoreMessages {
           output.append(field: 1, message: compare)
         }
       }
+    }
+  }
+
+  /// Adds what a companion changes to the success branch.
+  static func appendChange(of companion: StoreSwap.Companion, to output: inout [UInt8]) {
+    switch companion {
+    case .unchanged, .unwritten: break
+    case .claim(let key, let value), .replace(let key, _, let value):
+      key.withUnsafeBytes { key in
+        value.withUnsafeBytes { value in
+          var put: PutRequest = PutRequest()
+          (put.key, put.value) = (key, value)
+          output.append(field: 2, message: RequestOp(.put(put)))
+        }
+      }
     case .release(let key):
       key.withUnsafeBytes { key in
         var delete = DeleteRangeRequest()
@@ -92,10 +109,8 @@ public enum StoreMessages {
     }
   }
 
-  /// Compares a key's revision. On success it gets the value, if there is one; on failure it is read.
-  private static func append(
-    _ key: [UInt8], at expected: Revision, _ value: [UInt8]?, to output: inout [UInt8]
-  ) {
+  /// Compares a key's revision, and reads the key if the transaction fails.
+  private static func appendCondition(_ key: [UInt8], at expected: Revision, to output: inout [UInt8]) {
     key.withUnsafeBytes { key in
       var compare = Compare()
       compare.relation = .equal
@@ -103,12 +118,6 @@ public enum StoreMessages {
       compare.key = key
       compare.operand = .modRevision(expected.rawValue)
       output.append(field: 1, message: compare)
-      value?.withUnsafeBytes { value in
-        var put = PutRequest()
-        put.key = key
-        put.value = value
-        output.append(field: 2, message: RequestOp(.put(put)))
-      }
       var read = RangeRequest()
       read.key = key
       read.keysOnly = true

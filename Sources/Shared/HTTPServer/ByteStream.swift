@@ -9,8 +9,12 @@ import Synchronization
 ///
 /// One task may read and one may write at a time.
 public final class ByteStream: Sendable {
+  /// How long a peer may take to read the end of a stream. A person may have paused the reader.
+  private static let lingerLimit: TimeAmount = .hours(1)
+
   private let channel: any Channel
   private let pieces = PieceQueue()
+  private let isLingering: Atomic<Bool> = Atomic(false)
 
   private init(_ channel: any Channel) { self.channel = channel }
 
@@ -68,7 +72,26 @@ public final class ByteStream: Sendable {
   /// Ends this side's direction. A connection that can't be half open ends as a whole.
   public func finishWriting() { channel.close(mode: .output, promise: nil) }
 
-  public func close() { channel.close(promise: nil) }
+  /// Closes at once, unless ``closeAfterDelivery()`` came first. The peer may lose what it hasn't read yet.
+  public func close() {
+    if !isLingering.load(ordering: .relaxed) { channel.close(promise: nil) }
+  }
+
+  /// Ends this side's direction, drops all further input, and closes once the peer has closed.
+  ///
+  /// A closed socket answers any input, such as a ping, with a reset, and discards what it has not yet sent. On a slow
+  /// link that is megabytes.
+  public func closeAfterDelivery() {
+    guard channel.isActive, !isLingering.exchange(true, ordering: .relaxed) else { return }
+    pieces.finish(.success(()))
+    _ = pieces.removeAll()
+    let limit: Scheduled<Void> = channel.eventLoop.scheduleTask(in: Self.lingerLimit) { [channel] in
+      channel.close(promise: nil)
+    }
+    channel.closeFuture.whenComplete { _ in limit.cancel() }
+    channel.close(mode: .output).whenFailure { [channel] _ in channel.close(promise: nil) }
+    channel.setOption(.autoRead, value: true).whenComplete { _ in }
+  }
 
   /// Whether the other side has ended its direction, or everything has ended.
   public var hasEnded: Bool { pieces.hasEnded }
@@ -81,6 +104,7 @@ public final class ByteStream: Sendable {
     init(_ stream: ByteStream) { self.stream = stream }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+      if stream.isLingering.load(ordering: .relaxed) { return }
       stream.pieces.add(Array(unwrapInboundIn(data).readableBytesView))
     }
 
@@ -108,21 +132,18 @@ public final class ByteStream: Sendable {
 }
 
 extension ByteStream {
-  /// Copies both directions until one of them ends, then closes both.
-  public static func join(_ a: ByteStream, _ b: ByteStream) async {
+  /// Copies both directions until one side ends, and delivers what that side has sent.
+  public static func join(_ client: ByteStream, _ server: ByteStream) async {
     await withTaskGroup(of: Void.self) { group in
-      for (from, to) in [(a, b), (b, a)] {
-        group.addTask {
-          do {
-            while let piece = try await from.read() { try await to.write(piece) }
-          } catch {
-            // The other direction learns of it when both close.
-          }
-        }
+      group.addTask {
+        // A server that takes no more input may still have output for the client.
+        while let piece = try? await client.read() { try? await server.write(piece) }
+        client.close()
+        server.closeAfterDelivery()
       }
-      await group.next()
-      a.close()
-      b.close()
+      while let piece = try? await server.read(), (try? await client.write(piece)) != nil {}
+      server.close()
+      client.closeAfterDelivery()
     }
   }
 }

@@ -320,7 +320,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
       try pipeline.addHandler(WebSocketProtocolErrorHandler())
       try pipeline.addHandler(
         NIOWebSocketFrameAggregator(
-          minNonFinalFragmentSize: 0, maxAccumulatedFrameCount: 1_024,
+          minNonFinalFragmentSize: 0, maxAccumulatedFrameCount: HTTPLimits.messageFragments,
           maxAccumulatedFrameSize: core.limits.messageBytes))
       try pipeline.addHandler(WebSocketMessages(sends: framing == .textWebSocket ? .text : .binary))
     }

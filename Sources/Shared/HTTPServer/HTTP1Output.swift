@@ -24,7 +24,7 @@ final class HTTP1Output: Sendable {
       }.get()
       guard let stream else { return }
       await serve(stream)
-      stream.close()
+      stream.closeAfterDelivery()
     } catch {
       channel.close(promise: nil)
     }

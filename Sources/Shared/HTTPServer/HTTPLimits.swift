@@ -24,8 +24,9 @@ public struct HTTPLimits: Sendable {
   public var linger: Duration = .seconds(1)
   /// How long requests in flight may go on after the listener was told to stop; then they are cancelled.
   public var drain: Duration = .seconds(5)
-  /// One message of a WebSocket.
-  public var messageBytes = 1 << 20
+  /// One message of a WebSocket, and its fragments. The size is the limit of Kubernetes' WebSocket library.
+  public var messageBytes = 32 << 20
+  static let messageFragments: Int = 32 << 10
   /// Bytes of requests that have yet to end, over all HTTP/2 connections: who sends them may be anybody. Connections
   /// that hold a good part of them are cut when it is more.
   public var unfinishedBytes = 256 << 20

@@ -22,7 +22,7 @@ final class WebSocketMessages: ChannelDuplexHandler {
     switch frame.opcode {
     case .binary, .text, .continuation:
       context.fireChannelRead(wrapInboundOut(frame.unmaskedData))
-    case .ping:
+    case .ping where !hasSentClose:
       context.writeAndFlush(
         wrapOutboundOut(WebSocketFrame(fin: true, opcode: .pong, data: frame.unmaskedData)),
         promise: nil)
@@ -45,15 +45,16 @@ final class WebSocketMessages: ChannelDuplexHandler {
     // 1000, a normal end: a client takes a connection that just goes for a failure.
     var code = context.channel.allocator.buffer(capacity: 2)
     code.writeInteger(UInt16(1_000))
-    sendClose(context, code)
-    context.close(mode: .all, promise: promise)
+    let sent: EventLoopFuture<Void> = sendClose(context, code)
+    guard mode == .output else { return context.close(mode: .all, promise: promise) }
+    // Closing a socket's output would drop a frame that still waits for room.
+    sent.assumeIsolated().whenComplete { _ in context.close(mode: .output, promise: promise) }
   }
 
-  private func sendClose(_ context: ChannelHandlerContext, _ data: ByteBuffer) {
-    if hasSentClose || !context.channel.isActive { return }
+  @discardableResult
+  private func sendClose(_ context: ChannelHandlerContext, _ data: ByteBuffer) -> EventLoopFuture<Void> {
+    if hasSentClose || !context.channel.isActive { return context.eventLoop.makeSucceededVoidFuture() }
     hasSentClose = true
-    context.writeAndFlush(
-      wrapOutboundOut(WebSocketFrame(fin: true, opcode: .connectionClose, data: data)),
-      promise: nil)
+    return context.writeAndFlush(wrapOutboundOut(WebSocketFrame(fin: true, opcode: .connectionClose, data: data)))
   }
 }

@@ -42,4 +42,13 @@ public final class SPDYConnection: Sendable {
 
   public func send(_ frame: [UInt8]) async throws { try await stream.write(frame) }
   public func close() { stream.close() }
+  public func closeAfterDelivery() { stream.closeAfterDelivery() }
+
+  /// Sends any number of bytes on a stream. One frame holds less than a WebSocket's message may.
+  public func send(_ bytes: [UInt8], on id: UInt32) async throws {
+    let frameBytes: Int = 64 << 10
+    for start in stride(from: 0, to: bytes.count, by: frameBytes) {
+      try await send(SPDYWriter.data(id, Array(bytes[start...].prefix(frameBytes))))
+    }
+  }
 }

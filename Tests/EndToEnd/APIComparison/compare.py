@@ -18,6 +18,7 @@ import api_servers
 import cases
 import custom_cases
 import differences
+import edge_cases
 from session import Session
 from testkit.paths import ROOT
 
@@ -29,7 +30,7 @@ def answers(is_real):
         cases.prepare(session)
         # kube-apiserver delays creates during a CRD's first five seconds, so create the CRDs before the other cases run.
         custom_cases.prepare(session, servers)
-        for section in cases.SECTIONS + custom_cases.SECTIONS:
+        for section in cases.SECTIONS + custom_cases.SECTIONS + edge_cases.SECTIONS:
             section(session)
         return session.answers
 

@@ -1,4 +1,4 @@
-"""Foreign clients of etcd, with their own tests, against a real etcd and against Martlet.
+"""Foreign clients of etcd, with their own tests, against a real etcd and against Martlet; and clients of Kubernetes against Martlet.
 
 `Scripts/find-bugs/foreign-clients` fetches what this needs. Each suite gets a fresh cluster and a network of its own. One line a
 suite says how many of the tests that etcd passes Martlet passes too; the others are named, and the exit status is 1.
@@ -21,6 +21,7 @@ import venv
 import xml.etree.ElementTree
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+import kubernetes_clients
 from testkit.paths import ROOT as root
 from testkit.polling import wait_until
 from testkit.processes import start_process
@@ -66,7 +67,7 @@ class PythonSuite:
         pip = [self.python(), "-m", "pip", "--quiet", "--disable-pip-version-check"]
         subprocess.run(pip + ["install", "--prefer-binary", self.package, *self.requirements], check=True)
         subprocess.run(
-            pip + ["download", "--no-deps", "--no-binary", self.name, "--dest", str(self.folder), self.package],
+            pip + ["download", "--no-deps", "--no-binary", self.package.split("==")[0], "--dest", str(self.folder), self.package],
             check=True)
         archive = next(self.folder.glob("*.tar.gz"))
         with tarfile.open(archive) as file:
@@ -82,7 +83,7 @@ class PythonSuite:
         shutil.copytree(source, work / pathlib.Path(self.tests).name)
         if self.prepare:
             self.prepare(work)
-        self.start(command, work)
+        started = self.start(command, work)
         programs = work / "programs"
         programs.mkdir()
         (programs / "etcdctl").symlink_to(etcdctl)
@@ -90,12 +91,12 @@ class PythonSuite:
         environment = os.environ | {
             "PATH": f"{programs}:{os.environ['PATH']}", "ETCDCTL_API": "3", "TEST_ETCD_VERSION": "v3.5.16",
             "PYTHON_ETCD_HTTP_URL": url, "TEST_ETCD_HTTP_URL": url, "TOOZ_TEST_URL": f"etcd3+{url}",
-            "PYTHONDONTWRITEBYTECODE": "1"} | self.environment
+            "PYTHONDONTWRITEBYTECODE": "1"} | self.environment | (started if isinstance(started, dict) else {})
         with open(work / "log", "w") as log:
             subprocess.run(
                 [self.python(), "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=short",
                  f"--junitxml={work}/results.xml", *self.arguments],
-                cwd=work, env=environment, stdout=log, stderr=log, timeout=600)
+                cwd=work, env=environment, stdout=log, stderr=log, timeout=1200)
         outcomes = {}
         for case in xml.etree.ElementTree.parse(work / "results.xml").iter("testcase"):
             kinds = {child.tag for child in case}
@@ -103,6 +104,14 @@ class PythonSuite:
             name = f"{case.get('classname')}.{case.get('name')}"
             outcomes[name] = "failed" if outcomes.get(name) == "failed" else outcome
         return outcomes
+
+
+class KubernetesSuite(PythonSuite):
+    """A client of Kubernetes. No real cluster runs beside Martlet's, so every test that isn't deselected must pass."""
+
+    def __init__(self, package, *requirements, name, **options):
+        super().__init__(package, *requirements, start=lambda command, work: kubernetes_clients.start_cluster(command[0], work), **options)
+        self.name = name
 
 
 def start(command, work, name, client, peer, cluster, *flags):
@@ -309,6 +318,17 @@ suites = [
                 "sysv_ipc==1.2.0", "pymemcache==4.0.0", "redis==8.2.1", "kubernetes==37.0.3", "PyMySQL==1.2.4",
                 "psycopg2-binary==2.9.13", "kazoo==2.11.0", "zake==0.2.2", tests="tooz/tests",
                 arguments=("tests/test_coordination.py", "tests/test_partitioner.py", "tests/drivers/test_etcd3gw.py")),
+    # Later versions of httpx-ws wrap the errors that kr8s's tests expect.
+    KubernetesSuite("kr8s==0.20.15", *common, "pytest-asyncio==1.5.0", "kubernetes==36.0.3", "httpx-ws==0.7.2",
+                    "kubernetes-validate==1.37.0", "kubernetes-asyncio==37.3.0", "lightkube==1.0.2", "pykube-ng==23.6.0",
+                    "pytest-timeout==2.4.0", "trio==0.35.0",
+                    name="kr8s", tests="kr8s", prepare=kubernetes_clients.replace_kind,
+                    # That test allows only one resource named `pods`, and the metrics API has a second.
+                    arguments=("kr8s/tests", "-o", "asyncio_mode=auto", "--timeout=60",
+                               "--deselect=kr8s/tests/test_api.py::test_api_resources")),
+    KubernetesSuite("kubernetes==36.0.3", *common, name="python-kubernetes", tests="kubernetes", prepare=kubernetes_clients.add_e2e_base,
+                    # The first three need CRDs in v1beta1, which Kubernetes 1.22 removed. The last compares two objects by identity.
+                    arguments=("kubernetes/dynamic", "-k", "not custom_resources and not cache_decoder")),
     Patroni(),
     ControlPlane(),
     EtcdSuite("etcd-integration", "integration"),
@@ -357,7 +377,7 @@ def main():
         for suite in chosen:
             for test in ([(name,) for name in suite.list() if re.search(options.tests, name)]
                          if isinstance(suite, EtcdSuite) else [()]):
-                for server in servers:
+                for server in ["martlet"] if isinstance(suite, KubernetesSuite) else servers:
                     runs[suite.name, server].append(pool.submit(apart, suite, server, *test))
         for suite in chosen:
             outcomes = {}
@@ -365,6 +385,8 @@ def main():
                 outcomes[server] = {}
                 for run in runs[suite.name, server]:
                     outcomes[server].update(run.result())
+            if isinstance(suite, KubernetesSuite):
+                outcomes["etcd"] = {test: "passed" for test, outcome in outcomes["martlet"].items() if outcome != "skipped"}
             passed = [test for test, outcome in outcomes["etcd"].items() if outcome == "passed"]
             differing = [test for test in passed
                          if outcomes["martlet"].get(test, "failed") == "failed" and test not in deliberate]
@@ -374,7 +396,8 @@ def main():
             differences += len(differing)
             failing = sum(outcome == "failed" for outcome in outcomes["etcd"].values())
             known = sum(test in deliberate for test in passed)
-            print(f"{suite.name}: {len(passed) - len(differing) - known} of {len(passed)} tests that etcd passes"
+            print(f"{suite.name}: {len(passed) - len(differing) - known} of {len(passed)} tests"
+                  + ("" if isinstance(suite, KubernetesSuite) else " that etcd passes")
                   + (f", {known} differ on purpose" if known else "") + (f"; it fails {failing}" if failing else ""),
                   flush=True)
             for test in differing:

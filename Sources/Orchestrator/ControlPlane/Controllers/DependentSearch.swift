@@ -39,9 +39,16 @@ struct DependentSearch: Sendable {
     // An owner in a namespace has no dependents outside it.
     guard type.isNamespaced || owner.namespace.isEmpty else { return [] }
     do {
-      return try await context.client.listMetadata(type, namespace: owner.namespace.isEmpty ? nil : owner.namespace) {
-        $0.ownerReferences.contains { $0.uid == owner.uid }
-      }.map { (type, $0) }
+      let found: [AnyObjectView] = try await context.client.listDependents(
+        of: owner.uid, type, namespace: owner.namespace.isEmpty ? nil : owner.namespace)
+      // Dependents whose conversion webhook is down can be neither deleted nor released, which the event below
+      // explains.
+      if !found.isEmpty, !kinds.builtIn.contains(where: { $0.type == type }) {
+        _ = try await context.client.listMetadata(type, namespace: owner.namespace.isEmpty ? nil : owner.namespace) {
+          _ in false
+        }
+      }
+      return found.map { (type, $0) }
     } catch let error as StatusError {
       // The server doesn't have this kind.
       if error.code == 404 { return [] }

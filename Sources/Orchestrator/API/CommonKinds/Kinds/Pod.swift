@@ -184,15 +184,12 @@ struct PodStrategy: VersionedStrategy {
   }
 
   private func tolerationProblems(_ pod: Value, _ old: Value, _ path: FieldPath) -> [FieldError] {
-    let new = pod["spec"]["tolerations"].elements
-    for toleration in old["spec"]["tolerations"].elements
-    where !new.contains(where: {
-      var a = $0
-      var b = toleration
-      a.remove("tolerationSeconds")
-      b.remove("tolerationSeconds")
-      return a == b
-    }) {
+    func fixedParts(_ pod: Value) -> [[String]] {
+      pod["spec"]["tolerations"].elements.map { toleration in
+        ["key", "operator", "value", "effect"].map { toleration[$0].string ?? "" }
+      }
+    }
+    guard Set(fixedParts(pod)).isSuperset(of: fixedParts(old)) else {
       return [
         .forbidden(path, "existing toleration can not be modified except its tolerationSeconds")
       ]

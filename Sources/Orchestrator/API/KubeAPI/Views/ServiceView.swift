@@ -17,10 +17,8 @@ public struct ServiceView: ObjectView {
 
   /// The node ports that it has, its health check's among them; each once.
   public var nodePorts: [Int64] {
-    var ports: [Int64] = []
-    for port in self.ports.map({ $0["nodePort"] }) + [object["spec"]["healthCheckNodePort"]] {
-      if let number = port.integer, number > 0, !ports.contains(number) { ports.append(number) }
-    }
-    return ports
+    var seen: Set<Int64> = []
+    let numbers: [Value] = ports.map { $0["nodePort"] } + [object["spec"]["healthCheckNodePort"]]
+    return numbers.compactMap(\.integer).filter { $0 > 0 && seen.insert($0).inserted }
   }
 }

@@ -148,6 +148,19 @@ public final class APIClient: Sendable {
     return found
   }
 
+  /// Asks Martlet for metadata as it is stored, without a conversion webhook. Other servers ignore the parameter.
+  package static let unconvertedParameter: String = "martlet.io-unconverted"
+
+  /// The metadata of the objects that name an owner. No conversion may change owner references, so none is awaited.
+  package func listDependents(of uid: String, _ type: ResourceType, namespace: String?) async throws -> [AnyObjectView]
+  {
+    var found: [AnyObjectView] = []
+    _ = try await list(type, at: type.path(namespace: namespace) + "?\(Self.unconvertedParameter)=1", .metadataList) {
+      if AnyObjectView($0).ownerReferences.contains(where: { $0.uid == uid }) { found.append(AnyObjectView($0)) }
+    }
+    return found
+  }
+
   /// Hands out the items of a list while it arrives, so that it may be of any length.
   ///
   /// - Returns: the list without its items.
@@ -155,8 +168,13 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String?, labelSelector: String, fieldSelector: String, answer: Answer = .object,
     item: (Value) -> Void
   ) async throws -> Value {
-    var target = type.path(namespace: namespace)
-    target += Self.query(Self.selectors(labelSelector, fieldSelector))
+    let query: String = Self.query(Self.selectors(labelSelector, fieldSelector))
+    return try await list(type, at: type.path(namespace: namespace) + query, answer, item: item)
+  }
+
+  private func list(_ type: ResourceType, at target: String, _ answer: Answer, item: (Value) -> Void) async throws
+    -> Value
+  {
     let response = try await send("GET", target, accept: answer, isRepeatable: true)
     guard response.status == 200 else { throw try await Self.error(of: response) }
     var reader = ListReader(cache: cache(for: type))

@@ -7,39 +7,69 @@ import TextFiles
 
 /// The file's format. Source: Kubernetes, "kubeconfig (v1)". No message quotes a value that may be a secret.
 extension Kubeconfig {
-  public init(path: String) throws {
-    let text: String
-    do throws(TextFile.Failure) { text = try TextFile.read(path) } catch {
-      throw Failure(description: "cannot read the kubeconfig \(error.path): \(error.reason)").caused(by: error)
+  public init(path: String) throws { try self.init(paths: [path]) }
+
+  /// Merges files as kubectl merges those of `$KUBECONFIG`: the first that has a value or a named entry wins.
+  public init(paths: [String]) throws {
+    func naming<Result>(_ name: String, _ body: () throws -> Result) throws -> Result {
+      do { return try body() } catch let failure as Failure {
+        throw Failure(description: "\(name): \(failure.description)").caused(by: failure)
+      }
     }
-    do {
+    let roots: [Section] = try paths.map { path in
+      let text: String
+      do throws(TextFile.Failure) { text = try TextFile.read(path) } catch {
+        throw Failure(description: "cannot read the kubeconfig \(error.path): \(error.reason)").caused(by: error)
+      }
       // NSString's `deletingLastPathComponent` traps on a name of one letter.
-      try self.init(text: text, directory: URL(fileURLWithPath: path).deletingLastPathComponent().path)
-    } catch let failure as Failure {
-      throw Failure(description: "\(path): \(failure.description)").caused(by: failure)
+      let directory: String = URL(fileURLWithPath: path).deletingLastPathComponent().path
+      return try naming(path) { try Self.root(of: text, directory: directory, mayBeEmpty: paths.count > 1) }
     }
-    warnings = warnings.map { "\(path): \($0)" }
+    let name: String = paths.joined(separator: ":")
+    self = try naming(name) { try Kubeconfig(roots: roots) }
+    warnings = warnings.map { "\(name): \($0)" }
   }
 
   /// - Parameter directory: what relative file names in the text are relative to.
   public init(text: String, directory: String) throws {
+    try self.init(roots: [Self.root(of: text, directory: directory, mayBeEmpty: false)])
+  }
+
+  private static func root(of text: String, directory: String, mayBeEmpty: Bool) throws -> Section {
     let document: Value
     do throws(YAML.FileFailure) { document = try YAML.document(in: Array(text.utf8), scalars: .text) } catch {
       throw Failure(description: "not YAML: \(error)").caused(by: error)
     }
-    guard document.object != nil else { throw Failure(description: "not a kubeconfig: the top level is not a mapping") }
-    let root = Section(value: document, name: "the file", directory: directory)
-    guard let current = try root.text("current-context") else { throw Failure(description: "no current-context") }
-    let context = try root.entry("context", named: current)
-    let cluster = try root.entry("cluster", named: try context.text("cluster") ?? "")
-    let user = try root.entry("user", named: try context.text("user") ?? "")
+    guard document.object != nil || mayBeEmpty && document.isNull else {
+      throw Failure(description: "not a kubeconfig: the top level is not a mapping")
+    }
+    return Section(value: document, name: "the file", directory: directory)
+  }
+
+  private init(roots: [Section]) throws {
+    func entry(_ kind: String, named name: String) throws -> Section {
+      for root in roots {
+        if let found = try root.entry(kind, named: name) { return found }
+      }
+      throw Failure(description: "no \(kind) named '\(name)'")
+    }
+    guard let current = try roots.compactMap({ try $0.text("current-context") }).first else {
+      throw Failure(description: "no current-context")
+    }
+    let context = try entry("context", named: current)
+    let cluster = try entry("cluster", named: try context.text("cluster") ?? "")
+    let user = try entry("user", named: try context.text("user") ?? "")
     guard let server = try cluster.text("server").flatMap({ Server(url: $0) }) else {
       throw Failure(description: "the cluster's server must be an https URL without a path")
     }
     self.init(servers: [server])
-    warnings += root.unknownKeys(
-      besides: ["apiVersion", "kind", "preferences", "clusters", "users", "contexts", "current-context", "extensions"])
-    // The namespace is a default for kubectl's commands. Martlet's requests all name theirs.
+    for root in roots {
+      warnings += root.unknownKeys(
+        besides: [
+          "apiVersion", "kind", "preferences", "clusters", "users", "contexts", "current-context", "extensions",
+        ])
+    }
+    namespace = context.value["namespace"].string.flatMap { $0.isEmpty ? nil : $0 }
     warnings += context.unknownKeys(besides: ["cluster", "user", "namespace", "extensions"])
     try read(cluster: cluster)
     try read(user: user)
@@ -210,9 +240,9 @@ extension Kubeconfig {
     }
 
     /// One of `clusters`, `users` or `contexts`.
-    func entry(_ kind: String, named name: String) throws -> Section {
+    func entry(_ kind: String, named name: String) throws -> Section? {
       guard let entry = try list(kind + "s").first(where: { $0["name"].string == name }), entry.has(kind) else {
-        throw Failure(description: "no \(kind) named '\(name)'")
+        return nil
       }
       // A key with too little indentation lands beside the name.
       var section = try Section(value: entry, name: kind + "s", directory: directory).section(kind)

@@ -52,12 +52,14 @@ enum PolicyTypeCheck {
     for rule in rules {
       let (groups, versions) = (rule["apiGroups"].strings, rule["apiVersions"].strings)
       if (groups + versions).contains(where: { $0.contains("*") }) { continue }
-      for group in groups.sorted() {
-        for version in versions.sorted() {
-          for plural in rule["resources"].strings.sorted() where found.count < Limits.kinds {
-            let resource = scheme.resource(GroupVersion(group: group, version: version), plural)
-            if let resource { found["\(group) \(version) \(resource.kind.kind)"] = resource }
-          }
+      // Walking the served versions keeps the cost linear in the rule, which may name thousands of each.
+      let served: [GroupVersion] = scheme.groupVersions.filter {
+        groups.contains($0.group) && versions.contains($0.version)
+      }
+      for version in served.sorted(by: { ($0.group, $0.version) < ($1.group, $1.version) }) {
+        for plural in rule["resources"].strings.sorted() where found.count < Limits.kinds {
+          guard let resource = scheme.resource(version, plural) else { continue }
+          found["\(version.group) \(version.version) \(resource.kind.kind)"] = resource
         }
       }
     }

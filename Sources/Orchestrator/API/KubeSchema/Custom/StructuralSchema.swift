@@ -13,11 +13,6 @@ public final class StructuralSchema: Sendable {
     case any
   }
 
-  enum Limits {
-    /// How deep schemas may lie in each other.
-    static let depth = 64
-  }
-
   package let form: Form
   /// In the schema's order.
   package let properties: [(name: String, schema: StructuralSchema)]
@@ -44,13 +39,12 @@ public final class StructuralSchema: Sendable {
   /// The schema as it was written, for what validation asks: `minimum`, `pattern` and so on.
   package let source: Value
 
-  public convenience init(_ source: Value) { self.init(source, depth: 0) }
-
-  private init(_ source: Value, depth: Int) {
+  /// `Value.Limits.nestingDepth` bounds the recursion, here and in every walk over the schema.
+  public init(_ source: Value) {
     self.source = source
     func nested(_ value: Value) -> StructuralSchema? {
-      guard case .object = value, depth < Limits.depth else { return nil }
-      return StructuralSchema(value, depth: depth + 1)
+      guard case .object = value else { return nil }
+      return StructuralSchema(value)
     }
     let isIntOrString = source["x-kubernetes-int-or-string"] == true
     form = isIntOrString ? .intOrString : source["type"].string.flatMap(Form.init) ?? .any

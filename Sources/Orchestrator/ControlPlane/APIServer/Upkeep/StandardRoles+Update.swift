@@ -44,7 +44,8 @@ extension StandardRoles {
       }
     }
     let rules = existing["rules"].elements.map(AccessRule.init)
-    for rule in wanted["rules"].elements where !AccessRule(rule).isCovered(by: rules) {
+    let held: AccessRule.Index = AccessRule.Index(rules)
+    for rule in wanted["rules"].elements where !AccessRule(rule).isCovered(by: held) {
       object["rules"].append(rule)
     }
     let subjects = existing["subjects"].elements

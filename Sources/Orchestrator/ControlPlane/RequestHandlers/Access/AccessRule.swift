@@ -60,14 +60,12 @@ package struct AccessRule: Sendable, Equatable {
   private func has(_ verb: String) -> Bool { verbs.contains("*") || verbs.contains(verb) }
 
   /// Whether others together allow whatever this one does.
-  package func isCovered(by others: [AccessRule]) -> Bool {
+  package func isCovered(by others: Index) -> Bool {
     verbs.allSatisfy { verb in
-      paths.allSatisfy { path in others.contains { $0.allows(verb, path: path) } }
+      paths.allSatisfy { others.allows(verb, path: $0) }
         && groups.allSatisfy { group in
           resources.allSatisfy { resource in
-            (names.isEmpty ? [""] : names).allSatisfy { name in
-              others.contains { $0.allows(verb, group, resource, name: name) }
-            }
+            (names.isEmpty ? [""] : names).allSatisfy { others.allows(verb, group, resource, name: $0) }
           }
         }
     }
@@ -96,5 +94,40 @@ package struct AccessRule: Sendable, Equatable {
       list("NonResourceURLs", paths), list("Verbs", verbs),
     ]
     return "{\(parts.compactMap { $0 }.joined(separator: ", "))}"
+  }
+}
+
+extension AccessRule {
+  /// Rules by what they name, so that comparing two large roles doesn't try every pair of their rules.
+  package struct Index {
+    /// Each table lists the rules that have a value, or a wildcard under `*`.
+    private var byGroup: [String: [AccessRule]] = [:]
+    private var byResource: [String: [AccessRule]] = [:]
+    private var byName: [String: [AccessRule]] = [:]
+    private var byPath: [String: [AccessRule]] = [:]
+
+    package init(_ rules: [AccessRule]) {
+      for rule in rules {
+        for group in rule.groups { byGroup[group, default: []].append(rule) }
+        for resource in rule.resources { byResource[resource.first == "*" ? "*" : resource, default: []].append(rule) }
+        for name in rule.names.isEmpty ? ["*"] : rule.names { byName[name, default: []].append(rule) }
+        for path in rule.paths { byPath[path.last == "*" ? "*" : path, default: []].append(rule) }
+      }
+    }
+
+    fileprivate func allows(_ verb: String, path: String) -> Bool {
+      [path, "*"].contains { byPath[$0]?.contains { $0.allows(verb, path: path) } == true }
+    }
+
+    fileprivate func allows(_ verb: String, _ group: String, _ resource: String, name: String) -> Bool {
+      let choices: [(exact: [AccessRule], wild: [AccessRule])] = [
+        (byGroup, group), (byResource, resource), (byName, name),
+      ]
+      .map { ($0[$1] ?? [], $0["*"] ?? []) }
+      guard let fewest = choices.min(by: { $0.exact.count + $0.wild.count < $1.exact.count + $1.wild.count }) else {
+        return false
+      }
+      return [fewest.exact, fewest.wild].contains { $0.contains { $0.allows(verb, group, resource, name: name) } }
+    }
   }
 }

@@ -166,7 +166,10 @@ package final class Authenticator: Sendable {
       let columns = csvColumns(line)
       // A spreadsheet's empty row, or its header: the word "token" must not become a token.
       if columns.allSatisfy(\.isEmpty) { continue }
-      if tokens.isEmpty, columns.count >= 3, columns[0].lowercased() == "token", columns[2].lowercased() == "uid" {
+      if tokens.isEmpty, let column = tokenColumn(inHeader: columns) {
+        guard column == 0, !["uid", "id", "groups"].contains(columns[1].lowercased()) else {
+          throw PKIError("\(path), line \(index + 1): the columns must be in the order token,user,uid,groups")
+        }
         continue
       }
       guard line.count(where: { $0 == "\"" }) % 2 == 0 else {
@@ -181,6 +184,18 @@ package final class Authenticator: Sendable {
       tokens[columns[0]] = UserInfo(name: columns[1], uid: columns[2], groups: groups)
     }
     return tokens
+  }
+
+  /// The position of the tokens, if a line is a header: it names them, and at least one other column.
+  private static func tokenColumn(inHeader columns: [String]) -> Int? {
+    let names: [String] = columns.map { $0.lowercased().filter(\.isLetter) }
+    let others: Set<String> = ["user", "username", "name", "uid", "userid", "useruid", "id", "group", "groups"]
+    guard let column = names.firstIndex(where: ["token", "tokens", "bearertoken", "password"].contains) else {
+      return nil
+    }
+    // A user may be called "token". A real token is no column's name, though.
+    let isHeader: Bool = names.contains(where: others.contains) && (column == 0 || others.contains(names[0]))
+    return isHeader ? column : nil
   }
 
   private static func csvColumns(_ line: String) -> [String] {

@@ -52,7 +52,8 @@ package final class RoleAuthorizer: Authorizer {
   package func rules(of user: UserInfo, in namespace: String) -> [AccessRule] {
     let granted = index.withLock { $0.grants(of: user, in: namespace) }.flatMap(\.rules)
     // Most fixed rights are those of standard roles, too.
-    return components.rules(of: user, in: namespace).filter { !$0.isCovered(by: granted) } + granted
+    let known: AccessRule.Index = AccessRule.Index(granted)
+    return components.rules(of: user, in: namespace).filter { !$0.isCovered(by: known) } + granted
   }
 
   /// Whether a write gives rights, and its author might not have them.
@@ -90,7 +91,7 @@ package final class RoleAuthorizer: Authorizer {
       throw .notFound(
         GroupResource(group: exception.group, resource: exception.resource), name: exception.name)
     }
-    let own = rules(of: user, in: namespace)
+    let own: AccessRule.Index = AccessRule.Index(rules(of: user, in: namespace))
     let missing = wanted.filter { !$0.isCovered(by: own) }
     let why: String
     if !missing.isEmpty {

@@ -56,7 +56,7 @@ struct DeleteHandler: Sendable {
     of call: ResourceCall
   ) throws(StatusError) -> (deletion: DeleteOptions, options: WriteOptions) {
     var options = try WriteOptions(call, kind: "DeleteOptions")
-    let deletion = try DeleteOptions(call.request)
+    let deletion = try DeleteOptions(call.request, isCollection: call.info.name.isEmpty)
     if deletion.isDryRun { options.isDryRun = true }
     call.warnings.add(deletion.warnings(for: call.resource))
     return (deletion, options)

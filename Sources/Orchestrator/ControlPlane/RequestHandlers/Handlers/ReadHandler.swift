@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import KubeSchema
 import Primitives
 
@@ -59,7 +60,10 @@ struct ReadHandler: Sendable {
       status["metadata"]["continue"] = Value(token.token)
       return answers.plain(status, status: error.code)
     }
-    var objects = try await reader.converter.served(page.objects, as: call.resource)
+    var objects: [StoredObject] = page.objects
+    if answers.format.form != .partialMetadata || !call.request.target.isTrue(APIClient.unconvertedParameter) {
+      objects = try await reader.converter.served(objects, as: call.resource)
+    }
     if let filter { objects = objects.filter(filter.includes).map(filter.shown) }
     return ListStream.response(objects, call, metadata: page.metadata, answers)
   }

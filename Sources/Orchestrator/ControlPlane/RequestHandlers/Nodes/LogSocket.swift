@@ -63,6 +63,7 @@ struct LogSocket: Sendable {
           while (try? await client.read()) != nil {}
         }
         await group.next()
+        client.closeAfterDelivery()
         group.cancelAll()
       }
     }

@@ -1,15 +1,10 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import Primitives
 
 /// The subresource `pods/log`.
 struct PodLogHandler: Sendable {
-  /// The query items of a log request, and whether they are numbers.
-  private static let logOptions: [(name: String, isNumber: Bool)] = [
-    ("follow", false), ("previous", false), ("timestamps", false), ("sinceSeconds", true),
-    ("sinceTime", false), ("tailLines", true), ("limitBytes", true), ("stream", false),
-  ]
-
   let reader: ObjectReader
   let nodes: NodeConnector
 
@@ -42,33 +37,23 @@ struct PodLogHandler: Sendable {
       })
   }
 
+  /// The query for the node, in the spelling that every kubelet reads.
   private static func logQuery(_ target: RequestTarget, pod: String) throws(StatusError) -> String {
-    var items: [String] = []
+    var items: [String] = ["follow", "previous", "timestamps"].filter(target.isTrue).map { "\($0)=true" }
     var errors: [FieldError] = []
-    for (name, isNumber) in logOptions {
-      guard let value = target.value(of: name) else { continue }
-      if isNumber {
-        guard let number = Int64(value) else {
-          throw .badRequest("strconv.ParseInt: parsing \(quoted(value)): invalid syntax")
-        }
-        if number < (name == "tailLines" ? 0 : 1) {
-          errors.append(
-            .invalid(
-              FieldPath(name), .integer(number),
-              name == "tailLines"
-                ? "must be greater than or equal to 0" : "must be greater than 0"))
-        }
+    for name in ["tailLines", "limitBytes", "sinceSeconds"] {
+      guard let number = try target.integer(name) else { continue }
+      if number < (name == "tailLines" ? 0 : 1) {
+        let bound: String = name == "tailLines" ? "greater than or equal to 0" : "greater than 0"
+        errors.append(.invalid(FieldPath(name), .integer(number), "must be \(bound)"))
       }
-      // What could end the item or begin another one must not get through.
-      let isPlain = value.utf8.allSatisfy {
-        ($0 | 0x20 >= 0x61 && $0 | 0x20 <= 0x7A) || ($0 >= 0x2D && $0 <= 0x3A)
-      }
-      guard isPlain else { throw .badRequest("invalid value for \(name): \(quoted(value))") }
-      items.append("\(name)=\(value)")
+      items.append("\(name)=\(number)")
     }
-    if target.value(of: "sinceSeconds") != nil, target.value(of: "sinceTime") != nil {
-      errors.append(
-        .forbidden(.root, "at most one of `sinceTime` or `sinceSeconds` may be specified"))
+    if let time = try target.time("sinceTime") {
+      items.append("sinceTime=\(time.nanosecondText)")
+      if try target.integer("sinceSeconds") != nil {
+        errors.append(.forbidden(FieldPath("[]"), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
+      }
     }
     if !errors.isEmpty {
       throw .invalid(

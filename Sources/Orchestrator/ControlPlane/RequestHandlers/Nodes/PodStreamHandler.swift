@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import KubeSchema
 import Primitives
 

@@ -1,4 +1,5 @@
 import HTTPServer
+import KubeClient
 import SPDY
 
 /// Serves the WebSocket protocols that a kubelet doesn't speak, by speaking SPDY to it, as kube-apiserver does.
@@ -42,7 +43,6 @@ struct StreamTranslation: Sendable {
       // In a tunnel the messages carry SPDY's own bytes.
       if channels.isEmpty { return await ByteStream.join(client, node) }
       try? await translate(client, SPDYConnection(node))
-      client.close()
       node.close()
     }
   }
@@ -56,7 +56,7 @@ struct StreamTranslation: Sendable {
         Self.stream(of: channel), [SPDYHeader(name: "streamtype", value: Self.streamTypes[Int(channel)])])
     }
     let (opened, open) = AsyncStream.makeStream(of: Void.self)
-    try await withThrowingTaskGroup(of: Void.self) { group in
+    await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
         for await _ in opened {}
         try await passInput(from: client, to: node)
@@ -74,7 +74,10 @@ struct StreamTranslation: Sendable {
           }
         }
       }
-      try await group.next()
+      _ = await group.nextResult()
+      // Cancellation would close both connections at once.
+      client.closeAfterDelivery()
+      node.closeAfterDelivery()
       group.cancelAll()
     }
   }
@@ -87,8 +90,11 @@ struct StreamTranslation: Sendable {
       let isClosing = message[0] == Self.closing
       let channel = message[isClosing ? 1 : 0]
       guard channels.contains(channel), channel == 0 || channel == 4 else { continue }
-      let bytes = isClosing ? [] : Array(message.dropFirst())
-      try? await node.send(SPDYWriter.data(Self.stream(of: channel), bytes, isLast: isClosing))
+      if isClosing {
+        try? await node.send(SPDYWriter.data(Self.stream(of: channel), [], isLast: true))
+      } else {
+        try? await node.send(Array(message.dropFirst()), on: Self.stream(of: channel))
+      }
     }
   }
 }

@@ -62,9 +62,7 @@ final class StoreWriter: Sendable {
     let form = try await converter.stored(resource.storage.stored(object), of: resource).storedForm
     // managedFields nest deeper than the object, so a body just within the limit may exceed it now.
     guard let bytes = form.json(nestedAtMost: Value.Limits.objectDepth) else { throw .badRequest("exceeded max depth") }
-    guard bytes.count <= Limits.objectBytes else {
-      throw .tooLarge("limit is \(Limits.objectBytes)")
-    }
+    let record: [UInt8] = try Self.record(of: form, json: bytes)
     func stored(_ revision: Revision) throws(StatusError) -> Outcome {
       // The watch event for this write may have arrived before the store's response.
       if !options.isDryRun, let object = cache.told(of: key, at: revision) { return .done(object) }
@@ -106,7 +104,7 @@ final class StoreWriter: Sendable {
       do throws(StoreError) {
         outcome = try await WriteFence.swap(
           StoreSwap(
-            key: Array(key.utf8), expected: expected, change: .put(value: bytes, lease: lease),
+            key: Array(key.utf8), expected: expected, change: .put(value: record, lease: lease),
             companions: companions), behind: fences, in: cache)
       } catch {
         if error.code == .leaseNotFound { eventLeases.reset() }
@@ -145,6 +143,17 @@ final class StoreWriter: Sendable {
         if outcome != nil { throw .unknownOutcome(lostAnswer) }
       }
     }
+  }
+
+  /// The bytes to store. Escapes and base64 make JSON larger than protobuf, by which Kubernetes measures the built-in
+  /// kinds. Such an object is stored as kube-apiserver stores it if its JSON doesn't fit; `ForeignRecord` reads it.
+  private static func record(of object: Value, json: [UInt8]) throws(StatusError) -> [UInt8] {
+    if json.count <= Limits.objectBytes { return json }
+    if ForeignRecord.isProtobuf(inKubernetes: object), let form = ProtobufForm(of: object) {
+      let record: [UInt8] = form.body(form.message(json: json))
+      if record.count <= Limits.objectBytes { return record }
+    }
+    throw .tooLarge("limit is \(Limits.objectBytes)")
   }
 
   /// Every change of a resource from a revision until now; nil where the cache doesn't have them all.

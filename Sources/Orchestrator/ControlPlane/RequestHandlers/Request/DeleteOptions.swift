@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import KubeSchema
 import Primitives
 
@@ -29,21 +30,19 @@ package struct DeleteOptions: Sendable {
 
   package init() {}
 
-  init(_ request: HTTPRequest) throws(StatusError) {
+  /// - Parameter isCollection: whether the query's `resourceVersion` belongs to a list, and so is no precondition.
+  init(_ request: HTTPRequest, isCollection: Bool = false) throws(StatusError) {
     if !request.body.isEmpty {
       try self.init(sent: RequestBody.value(of: request, kind: Self.kind))
       return
     }
     var value: Value = [:]
-    if let text = request.target.value(of: "gracePeriodSeconds"), !text.isEmpty {
-      guard let seconds = Int64(text) else {
-        throw .badRequest("strconv.ParseInt: parsing \(quoted(text)): invalid syntax")
-      }
-      value["gracePeriodSeconds"] = .integer(seconds)
-    }
-    value["propagationPolicy"] = Value(request.target.value(of: "propagationPolicy"))
-    if request.target.value(of: "orphanDependents") != nil {
-      value["orphanDependents"] = Value(request.target.isTrue("orphanDependents"))
+    let target: RequestTarget = request.target
+    value["gracePeriodSeconds"] = try target.integer("gracePeriodSeconds").map(Value.integer) ?? .null
+    value["propagationPolicy"] = Value(target.value(of: "propagationPolicy"))
+    value["orphanDependents"] = target.boolean("orphanDependents").map { Value($0) } ?? .null
+    for name in ["uid", "resourceVersion"] where !isCollection && target.value(of: name)?.isEmpty == false {
+      value["preconditions"][name] = Value(target.value(of: name))
     }
     try self.init(decoded: value)
   }

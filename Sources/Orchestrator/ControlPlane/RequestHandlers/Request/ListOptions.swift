@@ -1,6 +1,7 @@
 import Foundation
 import HTTPServer
 import KubeAPI
+import KubeClient
 import KubeSchema
 import Primitives
 
@@ -75,7 +76,7 @@ package struct ListOptions: Sendable {
     } catch {
       throw .badRequest(error.message)
     }
-    if let number = try Self.number(target, "limit"), number > 0 { limit = Int(clamping: number) }
+    if let number = try target.integer("limit"), number > 0 { limit = Int(clamping: number) }
     if let text = target.value(of: "continue"), !text.isEmpty {
       guard let parsed = Continuation(token: text) else {
         throw .badRequest("continue key is not valid")
@@ -88,25 +89,13 @@ package struct ListOptions: Sendable {
       }
       revision = Revision(number)
     }
-    if let number = try Self.number(target, "timeoutSeconds"), number > 0 {
+    if let number = try target.integer("timeoutSeconds"), number > 0 {
       // Bounded, so that adding it to a clock can't overflow.
       timeout = .seconds(min(number, 86_400 * 365))
     }
     allowsBookmarks = target.isTrue("allowWatchBookmarks")
-    if target.value(of: "sendInitialEvents") != nil {
-      sendsInitialEvents = target.isTrue("sendInitialEvents")
-    }
+    sendsInitialEvents = target.boolean("sendInitialEvents")
     try check(matchText: target.value(of: "resourceVersionMatch") ?? "", isWatch: isWatch)
-  }
-
-  private static func number(
-    _ target: RequestTarget, _ name: String
-  ) throws(StatusError) -> Int64? {
-    guard let text = target.value(of: name), !text.isEmpty else { return nil }
-    guard let number = Int64(text) else {
-      throw .badRequest("strconv.ParseInt: parsing \(quoted(text)): invalid syntax")
-    }
-    return number
   }
 
   private mutating func check(matchText: String, isWatch: Bool) throws(StatusError) {

@@ -1,6 +1,7 @@
 import HTTPServer
 import IngressRules
 import KubeAPI
+import KubeClient
 
 /// What a request wants: the form in which authorization, audit and fairness see it.
 ///
@@ -121,15 +122,4 @@ package struct RequestInfo: Sendable, Equatable {
 
   /// The request's resource as messages name it: `pods/log`.
   var resourceText: String { subresource.isEmpty ? resource : "\(resource)/\(subresource)" }
-}
-
-extension RequestTarget {
-  /// A boolean query item: `watch`, `watch=1`, `watch=true`.
-  package func isTrue(_ name: String) -> Bool {
-    switch value(of: name) {
-    case nil: false
-    case "false", "0", "f", "F", "False", "FALSE": false
-    default: true
-    }
-  }
 }

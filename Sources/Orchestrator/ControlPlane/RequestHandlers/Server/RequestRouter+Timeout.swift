@@ -1,6 +1,7 @@
 import Glibc
 import HTTPServer
 import KubeAPI
+import KubeClient
 import Primitives
 
 /// How long requests may take: `--request-timeout`, or less where the query's `timeout` says so.

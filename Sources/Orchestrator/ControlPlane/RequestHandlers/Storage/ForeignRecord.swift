@@ -31,6 +31,11 @@ enum ForeignRecord {
     "admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding": "v1beta1",
   ]
 
+  static func isProtobuf(inKubernetes object: Value) -> Bool {
+    guard let kind = GroupVersionKind(of: object), Scheme.builtIn.resource(for: kind) != nil else { return false }
+    return kind.group != "apiextensions.k8s.io" && kind.group != "apiregistration.k8s.io"
+  }
+
   static func isOne(_ value: [UInt8]) -> Bool {
     value.last == UInt8(ascii: "\n") || value.starts(with: ProtobufObject.magic)
   }

@@ -25,7 +25,7 @@ public final class StoredObject: Sendable {
   /// `metadata.labels`, or null.
   package let labels: Value
   /// What field selectors may ask for besides name and namespace.
-  let fields: FieldValues
+  package let fields: FieldValues
   /// The object as clients read it, resourceVersion included.
   let packed: PackedJSON
   /// What `json` says, while `RecentValues` keeps it.

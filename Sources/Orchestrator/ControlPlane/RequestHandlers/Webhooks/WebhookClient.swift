@@ -70,10 +70,7 @@ struct WebhookClient: Sendable {
     } catch let failure as WebhookFailure {
       return .failure(failure)
     } catch {
-      let text = "\(error)"
-      // The library tells where in its source it found that; whoever set up the webhook needs to know what.
-      return .failure(
-        WebhookFailure(text.contains("CERTIFICATE_VERIFY_FAILED") ? "tls: failed to verify certificate" : text))
+      return .failure(WebhookFailure("\(error)"))
     }
   }
 }

@@ -62,9 +62,10 @@ package struct ServiceAllocation: Sendable {
     let before = keys(of: old)
     let after = keys(of: service)
     let view = ServiceView(service)
-    return after.filter { !before.contains($0) }.map {
+    let kept: Set<String> = Set(before).intersection(after)
+    return after.filter { !kept.contains($0) }.map {
       .claim(key: Array($0.utf8), value: claim($0, of: view).json)
-    } + before.filter { !after.contains($0) }.map { .release(key: Array($0.utf8)) }
+    } + before.filter { !kept.contains($0) }.map { .release(key: Array($0.utf8)) }
   }
 
   /// What is stored at a key that a Service holds. Node ports have no kind of their own in the API.
@@ -198,13 +199,14 @@ package struct ServiceAllocation: Sendable {
       }
       requested[key] = .invalid(path, .integer(number), "provided port is already allocated")
     }
+    var used: Set<String> = taken.union(ServiceView(service).nodePorts.map { Self.portPrefix + "\($0)" })
     func free() throws(StatusError) -> Int64 {
-      let own = Set(ServiceView(service).nodePorts.map { Self.portPrefix + "\($0)" })
       let range = UInt64(ports.lowerBound)..<UInt64(ports.upperBound) + 1
       guard
-        let key = choose(from: range, taken.union(own), &random, { Self.portPrefix + "\($0)" }),
+        let key = choose(from: range, used, &random, { Self.portPrefix + "\($0)" }),
         let number = Int64(key.dropFirst(Self.portPrefix.count))
       else { throw .internalError("failed to allocate a nodePort: range is full") }
+      used.insert(key)
       return number
     }
     let path = FieldPath("spec").child("ports")
@@ -219,18 +221,19 @@ package struct ServiceAllocation: Sendable {
       wish(number, FieldPath("spec").child("healthCheckNodePort"))
     }
     guard needsPorts else { return }
-    for index in service["spec"]["ports"].elements.indices
-    where service["spec"]["ports"][index]["nodePort"].integer ?? 0 == 0 {
-      // The same port of another protocol may share the number.
-      let port = service["spec"]["ports"][index]
-      let twin = service["spec"]["ports"].elements.first {
-        $0["port"] == port["port"] && $0["protocol"] != port["protocol"]
-          && $0["nodePort"].integer ?? 0 != 0
+    var entries: [Value] = service["spec"]["ports"].elements
+    // The same port of another protocol may share the number.
+    var assigned: [Int64?: Value] = [:]
+    for port in entries.reversed() where port["nodePort"].integer ?? 0 != 0 { assigned[port["port"].integer] = port }
+    for (index, port) in entries.enumerated() where port["nodePort"].integer ?? 0 == 0 {
+      if let twin = assigned[port["port"].integer], twin["protocol"] != port["protocol"] {
+        entries[index]["nodePort"] = twin["nodePort"]
+      } else {
+        entries[index]["nodePort"] = .integer(try free())
+        assigned[port["port"].integer] = entries[index]
       }
-      let number: Int64
-      if let shared = twin?["nodePort"].integer { number = shared } else { number = try free() }
-      service["spec"]["ports"][index]["nodePort"] = .integer(number)
     }
+    if !entries.isEmpty { service["spec"]["ports"] = .array(entries) }
     if ServiceView(service).needsHealthPort,
       service["spec"]["healthCheckNodePort"].integer ?? 0 == 0
     {

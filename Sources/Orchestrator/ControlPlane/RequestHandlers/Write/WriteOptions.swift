@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 
 /// What every write takes from its query.
 package struct WriteOptions: Sendable {
@@ -56,7 +57,7 @@ package struct WriteOptions: Sendable {
             FieldPath("fieldValidation"), .string(text), ["", "Ignore", "Strict", "Warn"]))
       }
     }
-    if request.target.value(of: "force") != nil { force = request.target.isTrue("force") }
+    force = request.target.boolean("force")
     fieldManager = request.target.value(of: "fieldManager") ?? ""
     namesManager = !fieldManager.isEmpty
     if fieldManager.utf8.count > 128 {

@@ -21,7 +21,8 @@ package final class WritePipeline: Sendable {
     case written(WriteResult)
     /// The key exists already, or the replaced object has changed.
     case conflict
-    /// Another CustomResourceDefinition was written meanwhile. The cache has it now.
+    /// Another CustomResourceDefinition was written meanwhile, and the cache has it now. Or another Service took a node
+    /// port while this one claimed many.
     case definitionsChanged
   }
 
@@ -71,7 +72,8 @@ package final class WritePipeline: Sendable {
       case .definitionsChanged:
         if attempts < Limits.attempts { continue }
         throw .conflict(
-          resource.groupResource, name: Self.name(write, state), why: "too many concurrent CRD writes")
+          resource.groupResource, name: Self.name(write, state), why: "too many concurrent writes of \(resource.plural)"
+        )
       }
     }
   }

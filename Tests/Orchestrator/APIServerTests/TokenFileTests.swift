@@ -1,0 +1,17 @@
+import Testing
+
+@testable import RequestHandlers
+
+@Suite struct TokenFileTests {
+  @Test(arguments: ["token,user,uid\n", "Token,User Name,ID,Groups\n", ""])
+  func aHeaderIsNoToken(header: String) throws {
+    #expect(
+      try Authenticator.readTokenFile(header + "s3cret,token,1", path: "f").mapValues(\.name) == ["s3cret": "token"])
+  }
+
+  @Test(arguments: ["user,token,uid", "uid,user,token", "token,uid,user"])
+  func columnsInAnotherOrderAreRefused(header: String) {
+    let error = #expect(throws: (any Error).self) { try Authenticator.readTokenFile(header + "\na,b,c", path: "f") }
+    #expect(String(describing: error).contains("in the order"))
+  }
+}
