@@ -231,6 +231,7 @@ struct NodeCommand: AsyncParsableCommand {
     runtimeSettings.nodeAddress = IPAddress(nodeAddress)
     runtimeSettings.cgroupParent = cgroupRoot
     runtimeSettings.limits = limits
+    runtimeSettings.logRotation = try node.logRotation()
     runtimeSettings.cpuPeriod = Int64((periods.cpu / .microseconds(1)).rounded())
     var settings = Agent.Settings(
       nodeName: name, directory: directory,

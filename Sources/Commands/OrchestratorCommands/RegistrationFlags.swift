@@ -1,6 +1,8 @@
 import ArgumentParser
+import Containers
 import DeclaredFlags
 import Glibc
+import KubeAPI
 import NodeAgent
 import Primitives
 
@@ -43,7 +45,26 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
       valueName: "socket"))
   var containerRuntimeEndpoint: String?
 
+  @Option(help: ArgumentHelp("Size at which a container's log is rotated (default: 10Mi).", valueName: "quantity"))
+  var containerLogMaxSize: String?
+
+  @Option(help: "Log files kept for each container, including the current one; at least 2 (default: 5).")
+  var containerLogMaxFiles: Int?
+
   public init() {}
+
+  func logRotation() throws -> ContainerLog.Rotation {
+    var rotation: ContainerLog.Rotation = ContainerLog.Rotation()
+    if let text = containerLogMaxSize {
+      guard let bytes = (try? Quantity(text))?.value, bytes >= 1_024 else {
+        throw UsageFailure("--container-log-max-size must be a quantity of at least 1Ki, such as 10Mi, not '\(text)'")
+      }
+      rotation.fileBytes = Int(bytes)
+    }
+    rotation.files = containerLogMaxFiles ?? rotation.files
+    guard rotation.files >= 2 else { throw UsageFailure("--container-log-max-files must be at least 2") }
+    return rotation
+  }
 
   public func runtimeSocket() throws -> String? {
     guard let given = containerRuntimeEndpoint, !given.isEmpty else { return nil }
@@ -74,6 +95,7 @@ public struct RegistrationFlags: ParsableArguments, Sendable {
   /// The same flags for a child process, checked.
   public func arguments() throws -> [String] {
     _ = (try registration().reservation.limits(directory: nil), try rootDirectory(), try runtimeSocket())
+    _ = try logRotation()
     return givenArguments
   }
 

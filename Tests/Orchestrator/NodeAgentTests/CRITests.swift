@@ -60,6 +60,10 @@ struct CRITests {
     status.handlers[0].features.userNamespaces = true
     try CRIDaemon(status).check(pod)
     for container in [strict, device] { try CRIDaemon(status).check(container) }
+    status.info["config"] = #"{"containerd": {}}"#
+    try CRIDaemon(status).check(device)
+    status.info["config"] = #"{"containerd": {}, "enableCDI": false}"#
+    #expect(throws: RuntimeError.self) { try CRIDaemon(status).check(device) }
   }
 
   @Test func slicesAreNamedAndLimitedInSystemdsTerms() {

@@ -93,12 +93,12 @@ import Testing
   }
 
   @Test(arguments: [
-    "?tailLines=-1", "?tailLines=x", "?limitBytes=0", "?follow=maybe", "?sinceSeconds=0",
+    "?tailLines=-1", "?tailLines=x", "?limitBytes=0", "?sinceSeconds=0",
     "?sinceTime=yesterday",
   ])
   func `parameters that make no sense are errors`(query: String) throws {
     let target = try #require(RequestTarget("/x" + query))
-    #expect(throws: PreparationError.self) { try LogOptions(target, now: time) }
+    #expect(throws: StatusError.self) { try LogOptions(target, now: time) }
   }
 
   @Test func `a large log gives way to a new one, or grows on where there can be none`() throws {
@@ -106,7 +106,7 @@ import Testing
     let path = folder.path + "/0.log"
     var log = try ContainerLog(path)
     let line = [UInt8](repeating: UInt8(ascii: "x"), count: 999) + [UInt8(ascii: "\n")]
-    let half = Array([[UInt8]](repeating: line, count: ContainerLog.fileBytes / 2_000).joined())
+    let half = Array([[UInt8]](repeating: line, count: ContainerLog.Rotation().fileBytes / 2_000).joined())
     func size() -> Int {
       var info = stat()
       return stat(path, &info) == 0 ? Int(info.st_size) : -1
@@ -115,7 +115,7 @@ import Testing
     try Disk.makeDirectories(path + "~")
     half.withUnsafeBytes { for second in 0..<2 { log.append($0, .output, at: time.adding(.seconds(second))) } }
     let full = size()
-    #expect(full >= ContainerLog.fileBytes)
+    #expect(full >= ContainerLog.Rotation().fileBytes)
     #expect(ContainerLog.oldFiles(of: path) == [])
     try Disk.removeTree(path + "~")
     half.withUnsafeBytes { log.append($0, .output, at: time.adding(.seconds(2))) }
@@ -123,6 +123,23 @@ import Testing
     #expect(ContainerLog.oldFiles(of: path).count == 1)
     half.withUnsafeBytes { log.append($0, .output, at: time.adding(.seconds(3))) }
     #expect(size() == full / 2)
+  }
+
+  /// Each line fills a file, so the reader is five rotations behind, and its own file is deleted.
+  @Test(arguments: [(5, "0 1 2 3 4"), (4, "0 2 3 4")])
+  func `a follower that pauses reads every file that is kept`(files: Int, expected: String) throws {
+    let folder = TestFolder()
+    let path = folder.path + "/0.log"
+    var rotation = ContainerLog.Rotation()
+    (rotation.fileBytes, rotation.files) = (1, files)
+    var log = try ContainerLog(path, rotation: rotation)
+    var reader = try ContainerLogReader(path, try LogOptions(#require(RequestTarget("/x?follow=True")), now: time))
+    for line in 0..<5 {
+      Array("\(line)\n".utf8).withUnsafeBytes { log.append($0, .output, at: time.adding(.seconds(line))) }
+    }
+    var output: [UInt8] = []
+    while let piece = try reader.next() { output += piece }
+    #expect(String(decoding: output, as: UTF8.self).split(separator: "\n").joined(separator: " ") == expected)
   }
 
   @Test func `a message is the end of the file, or else of the log`() throws {

@@ -7,20 +7,18 @@ import Linux
 enum MountCommand {
   private static let reaper: ChildReaper = ChildReaper()
 
-  /// `hasEffect` checks a program that reported success.
+  /// `accepts` says which exit statuses are a success, and `hasEffect` checks a program that reported one.
   static func run(
     _ name: String, _ arguments: [String], timeout: Duration = VolumeManager.Limits.call, advice: String? = nil,
-    hasEffect: () -> Bool = { true }
+    accepts: (Int32) -> Bool = { $0 == 0 }, hasEffect: () -> Bool = { true }
   ) async throws {
     guard let program = Executable.find(name) else { throw MountError("the program '\(name)' is not installed") }
-    var ends: [Int32] = [-1, -1]
-    try SystemError.check(clinux_pipe(&ends), "pipe", program)
-    defer { for end in ends { close(end) } }
-    // A daemon that the helper starts may keep the pipe open.
-    _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
+    // A pipe would fill up and stop a program that prints much, as `fsck` may.
+    let output: Int32 = try SystemError.check(clinux_memory_file(), "memfd_create", program)
+    defer { close(output) }
     var child = ChildProcess(program, arguments)
     child.environment = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"]
-    (child.output, child.error, child.hasOwnProcessGroup) = (ends[1], ends[1], true)
+    (child.output, child.error, child.hasOwnProcessGroup) = (output, output, true)
     let pid = try child.start()
     let code = await within(timeout) {
       await withTaskCancellationHandler {
@@ -29,9 +27,9 @@ enum MountCommand {
         kill(-pid, SIGKILL)
       }
     }
-    if code == 0, hasEffect() { return }
+    if let code, accepts(code), hasEffect() { return }
     var bytes: [UInt8] = [UInt8](repeating: 0, count: VolumeManager.Limits.outputBytes)
-    let count: Int = max(0, read(ends[0], &bytes, bytes.count))
+    let count: Int = max(0, pread(output, &bytes, bytes.count, 0))
     var message: String = "\(name) failed: " + (code.map { "exit status \($0)" } ?? "timed out")
     message += ": \(name) \(arguments.joined(separator: " ")): "
     // `kubectl get events` shows only the first line.

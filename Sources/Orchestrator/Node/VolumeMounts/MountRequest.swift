@@ -13,7 +13,7 @@ public struct MountRequest: Sendable {
   /// An element of the pod's `spec.volumes`.
   let volume: Value
   /// The PersistentVolume; null for an inline volume.
-  let persistentVolume: Value
+  var persistentVolume: Value
 
   /// Nil for other types of volumes. `isDevice` says that the path of a `local` volume is a block device.
   public init?(pod: Value, volume: Value, persistentVolume: Value = .null, isDevice: Bool = false) {

@@ -21,9 +21,8 @@ enum NFSMount {
     if MountTable.isMountPoint(target) { return }
     let advice: String? = Disk.exists("/sbin/mount.nfs") ? nil : "install nfs-common or nfs-utils on the node"
     // With the option `bg` the command succeeds without a mount.
-    try await MountCommand.run("mount", arguments(request, target: target), advice: advice) {
-      MountTable.isMountPoint(target)
-    }
+    try await MountCommand.run(
+      "mount", arguments(request, target: target), advice: advice, hasEffect: { MountTable.isMountPoint(target) })
   }
 }
 

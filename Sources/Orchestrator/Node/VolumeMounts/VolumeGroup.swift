@@ -17,6 +17,22 @@ public struct VolumeGroup: Sendable {
     self.trustsRoot = trustsRoot
   }
 
+  /// kubelet's reason for the event that ``own(_:isInUse:)`` asks for.
+  public static let inUseReason: String = "AlreadyMountedVolume"
+
+  /// Leaves a `local` volume alone while another pod uses it: a database refuses a key file that its group may read.
+  ///
+  /// - Returns: a warning if the volume therefore keeps another group.
+  public func own(_ volume: String, isInUse: Bool) throws(SystemError) -> String? {
+    guard isInUse else {
+      try own(volume)
+      return nil
+    }
+    var info: stat = stat()
+    guard stat(volume, &info) == 0, info.st_gid != group else { return nil }
+    return "fsGroup \(group) is not applied, because another pod uses the volume, which has the group \(info.st_gid)"
+  }
+
   public func own(_ volume: String) throws(SystemError) {
     let root = try Descriptor(opening: volume, CLINUX_OPEN_PATH)
     var info = stat()

@@ -7,7 +7,7 @@ import PluginRPC
 extension VolumeManager {
   /// A failure is an event: the pod can use the volume at its old size.
   func expand(_ mount: Mount, _ request: MountRequest) async {
-    guard !request.isReadOnly, let name = request.spec["claimRef"]["name"].string,
+    guard !request.isReadOnly, !mount.refusesOnlineExpansion, let name = request.spec["claimRef"]["name"].string,
       let claim = try? await client.get(.volumeClaims, namespace: request.namespace, name: name),
       let reported = Self.bytes(claim["status"]["capacity"])
     else { return }
@@ -62,9 +62,12 @@ extension VolumeManager {
     do { try await resize() } catch let error as RPCError where error.isFinal {
       let failure: Value = ["type": "NodeResizeError", "status": "True", "message": Value("\(error)")]
       // The driver's resizer handles a changed request only after the node has marked the old size as infeasible.
+      // The volume's capacity is no sign of such a change, because the driver may have rounded it up.
       let isSuperseded =
         claim["status"]["allocatedResourceStatuses"].has("storage")
-        && Self.bytes(claim["spec"]["resources"]["requests"]) != wanted
+        && Self.bytes(claim["spec"]["resources"]["requests"]) != Self.bytes(claim["status"]["allocatedResources"])
+          ?? wanted
+      mount.refusesOnlineExpansion = error.code == .failedPrecondition && !isSuperseded
       let isInfeasible = isSuperseded || [.invalidArgument, .outOfRange, .notFound].contains(error.code)
       let state: Value = isInfeasible ? "NodeResizeInfeasible" : claim["status"]["allocatedResourceStatuses"]["storage"]
       _ = try await write(state: state, ["conditions": .array(conditions + [failure])], to: claim)

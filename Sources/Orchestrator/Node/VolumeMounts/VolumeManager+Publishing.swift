@@ -78,6 +78,12 @@ extension VolumeManager {
           return attachment["status"]["attachmentMetadata"].texts
         }
       }
+      // A driver's CSIDriver object may come after the pod. The next attempt then starts over with its settings.
+      if try await policy(of: mount)["attachRequired"] == false {
+        try await update(mount) { $0.isInUse = false }
+        isNodeStale = true
+        break
+      }
       if nextLimitCheck <= .now {
         nextLimitCheck = .now + Limits.check
         await checkAttachmentLimit(mount, attachment: name)
@@ -159,7 +165,7 @@ extension VolumeManager {
   }
 
   /// The other mounts of the same volume.
-  private func others(_ mount: Mount) -> [MountRecord] {
+  func others(_ mount: Mount) -> [MountRecord] {
     mounts.values.filter { $0 !== mount && $0.record.uniqueName == mount.record.uniqueName }.map(\.record)
   }
 

@@ -52,6 +52,8 @@ public actor VolumeManager {
     var wasMounted: Bool = false
     var isMeasuring: Bool = false
     var exceedsAttachmentLimit: Bool = false
+    /// Whether the driver has said that it can't expand the volume while it is in use. The next mount tries again.
+    var refusesOnlineExpansion: Bool = false
     /// The file system's size as this node knows it; nil before the first check.
     var sizeBytes: Int64?
     var changed: @Sendable () -> Void = {}
@@ -194,6 +196,7 @@ public actor VolumeManager {
     var refreshed: MonotonicTime?
     while !mount.isLeaving, !Task.isCancelled, let request = mount.request {
       var delay = Limits.check
+      var hasFailed: Bool = false
       do {
         if isLost(mount) { markLost(mount) }
         let isDue = refreshed.map { .now - $0 >= Limits.refresh } ?? true
@@ -214,10 +217,19 @@ public actor VolumeManager {
         backoff.reset()
       } catch {
         if !mount.isLeaving { warn(mount, mount.record.isBlock ? "FailedMapVolume" : "FailedMount", error) }
-        delay = backoff.next()
+        (delay, hasFailed) = (backoff.next(), !mount.record.isReady)
       }
       if !mount.isLeaving { await pause(mount, for: delay) }
+      if hasFailed, !mount.isLeaving { await rereadVolume(of: mount) }
     }
+  }
+
+  /// An operator corrects the PersistentVolume, such as its `mountOptions`, while its pod waits.
+  private func rereadVolume(of mount: Mount) async {
+    guard let request = mount.request, !request.isInline, let volume = try? await find(.volumes, request.name),
+      volume["metadata"]["uid"] == request.persistentVolume["metadata"]["uid"]
+    else { return }
+    mount.request?.persistentVolume = volume
   }
 
   private func makeReady(_ mount: Mount, _ request: MountRequest) async throws {
@@ -234,7 +246,12 @@ public actor VolumeManager {
           let device: String = local.device
           await takeTurn(device)
           defer { endTurn(device) }
-          return try await local.mount()
+          try await local.mount { try await formatsUnrecognizedDevices(request) }
+          guard let group = request.fsGroup, !request.isReadOnly else { return }
+          let owner: VolumeGroup = VolumeGroup(group: group, trustsRoot: request.trustsRootOwner)
+          let isInUse: Bool = others(mount).contains { MountTable.isMountPoint($0.target) }
+          guard let warning = try await Disk.onThread({ try owner.own(target, isInUse: isInUse) }) else { return }
+          return record(.warning, VolumeGroup.inUseReason, warning, about: mount)
         }
         mount.wait = Task { try await NFSMount.mount(request, target: target) }
         try await mount.wait?.value
@@ -247,6 +264,11 @@ public actor VolumeManager {
     mount.wasMounted = MountTable.isMountPoint(target)
     try await update(mount) { $0.isReady = true }
     mount.changed()
+  }
+
+  private func formatsUnrecognizedDevices(_ request: MountRequest) async throws -> Bool {
+    guard let name = request.spec["storageClassName"].string, !name.isEmpty else { return false }
+    return try await find(.storageClasses, name)["metadata"]["annotations"][DeviceMount.formatKey] == "true"
   }
 
   private func remove(_ mount: Mount) async {

@@ -195,6 +195,18 @@ class CSIVolumes(NodeCase):
         self.delete_pod("persistent")
         self.wait_until_released(node)
 
+    def test_a_pod_waits_for_a_late_driver_object_and_for_a_secret_that_a_later_volume_causes(self):
+        node = self.install(self.node(), "", volumeLifecycleModes=["Ephemeral"])
+        self.api.remove("CSIDriver", self.driver)
+        volumes = [{"name": "a", "secret": {"secretName": "synced"}}, {"name": "data", "csi": {"driver": self.driver}}]
+        self.create_pod("app", node, container(volumeMounts=[*DATA, {"name": "a", "mountPath": "/a"}]), volumes=volumes)
+        self.wait_for_event("app", "FailedMount")
+        self.api.apply(manifest("CSIDriver", self.driver, spec={"volumeLifecycleModes": ["Ephemeral"]}))
+        wait_until("the driver is called, although the Secret is missing", lambda: self.array.calls("NodePublishVolume"), 180)
+        self.secret("synced")
+        self.wait_for_pod("app", seconds=180)
+        self.delete_pod("app")
+
     def test_a_block_volume(self):
         image = self.array.path / "image"
         image.write_bytes(bytes(1 << 20))

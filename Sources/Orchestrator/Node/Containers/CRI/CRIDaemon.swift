@@ -66,7 +66,10 @@ struct CRIDaemon: Sendable {
     if !container.security.joinsGroupsOfImage, status.supplementalGroupsPolicy.value == 0 {
       throw Self.lacks("supplementalGroupsPolicy: Strict", "containerd 2.0")
     }
-    if !container.cdiDevices.isEmpty, configuration.has("containerd"), configuration["enableCDI"] != true {
+    // containerd 1.6 has neither CDI nor its setting, and from 2.4 on CDI is always on. Version 2 has the groups
+    // policy.
+    let hasCDI: Bool = configuration["enableCDI"].bool ?? (status.supplementalGroupsPolicy.value != 0)
+    if !container.cdiDevices.isEmpty, configuration.has("containerd"), !hasCDI {
       throw Self.lacks("CDI devices", "containerd 1.7 with enable_cdi")
     }
   }

@@ -215,10 +215,11 @@ extension CRIRuntime {
 
   private func rotateLogs() async {
     let running = sandboxes.flatMap(\.containers.values).filter { $0.phase == .running }.map(\.record)
+    let rotation: ContainerLog.Rotation = settings.logRotation
     let due = try? await Disk.onThread {
       running.filter { record in
         var info = stat()
-        return stat(record.logPath, &info) == 0 ? info.st_size >= ContainerLog.fileBytes : errno == ENOENT
+        return stat(record.logPath, &info) == 0 ? info.st_size >= rotation.fileBytes : errno == ENOENT
       }
     }
     for record in due ?? [] {
@@ -227,7 +228,7 @@ extension CRIRuntime {
       guard rename(path, old) == 0 || errno == ENOENT else { continue }
       let answer: CRIEmpty? = try? await query("ReopenContainerLog", CRIText(record.id.rawValue))
       if answer == nil, !Disk.exists(path) { rename(old, path) }
-      for old in ContainerLog.oldFiles(of: path).dropLast(ContainerLog.oldFiles) { unlink(old) }
+      rotation.removeExcessFiles(of: path)
     }
   }
 }

@@ -82,7 +82,7 @@ final class RemoteCommand: RunningCommand {
   }
 
   func write(_ bytes: [UInt8]) async throws {
-    if request.hasInput { try await connection.send(SPDYWriter.data(Stream.stdin.rawValue, bytes)) }
+    if request.hasInput { try await connection.send(bytes, on: Stream.stdin.rawValue) }
   }
 
   func endInput() {
@@ -94,5 +94,5 @@ final class RemoteCommand: RunningCommand {
     if request.hasTerminal { sizes.continuation.yield(["Width": Value(columns), "Height": Value(rows)]) }
   }
 
-  func abandon() { connection.close() }
+  func abandon() { connection.closeAfterDelivery() }
 }

@@ -32,10 +32,7 @@ extension Cgroups {
     switch self {
     case .none: break
     case .version2:
-      if let shares = resources.cpuShares {
-        // Shares are 2 through 262,144, weights 1 through 10,000; so does crun.
-        settings.append(("\(path)/cpu.weight", "\(1 + (shares - 2) * 9_999 / 262_142)"))
-      }
+      if let weight = resources.cpuWeight { settings.append(("\(path)/cpu.weight", "\(weight)")) }
       if let quota = resources.quotaPerPeriod {
         settings.append(("\(path)/cpu.max", "\(quota) \(resources.cpuPeriod)"))
       }
@@ -95,4 +92,9 @@ extension Cgroups {
       }
     }
   }
+}
+
+extension ContainerConfiguration.Resources {
+  /// The CPU shares (2 to 262,144) as a weight of cgroup v2 (1 to 10,000), by kubelet's linear formula.
+  var cpuWeight: Int64? { cpuShares.map { 1 + ($0 - 2) * 9_999 / 262_142 } }
 }

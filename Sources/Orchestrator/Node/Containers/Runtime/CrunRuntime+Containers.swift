@@ -118,7 +118,7 @@ extension CrunRuntime {
       try Disk.write(json, to: "\(inside)/\(name)", isDurable: false)
       guard symlink("../../" + name, directory + "/config.json") == 0 else { throw SystemError("link", name) }
       var record = container
-      record.imageVolumes = bundle.imageVolumes
+      (record.imageVolumes, record.logRotation) = (bundle.imageVolumes, settings.logRotation)
       record.parts = Array(RuntimeBundle.parts(of: configuration, in: directory).values)
       record.user = json["process"].find("user")
       try Disk.write(record.json, to: directory + "/container.json")

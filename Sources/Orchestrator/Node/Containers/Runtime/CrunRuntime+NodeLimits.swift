@@ -29,11 +29,13 @@ protocol CgroupOwner {
 }
 
 extension CgroupOwner {
-  /// How far the pods' working set is below their common limit; nil without a limit or without pods. Blocks.
+  /// How far the pods' memory is below their common limit; nil without a limit or without pods. Blocks.
+  ///
+  /// Cached files don't count: the kernel drops them at the limit, and evicting a pod would leave them in memory.
   func memoryLeft(in parent: String) -> Int64? {
     guard let limit = settings.limits.memoryBytes, let usage = cgroups.usage(parent, now: .wallClock())
     else { return nil }
-    return max(0, limit - Int64(clamping: usage.workingSetBytes))
+    return max(0, limit - Int64(clamping: usage.unreclaimableBytes))
   }
 
   func enforceNodeLimits(onPod path: String) throws {

@@ -47,6 +47,7 @@ public final class CrunRuntime: ContainerRuntime {
     public var limits: NodeLimits = NodeLimits()
     /// The period in which the kernel enforces CPU limits, in microseconds.
     public var cpuPeriod: Int64 = 100_000
+    public var logRotation: ContainerLog.Rotation = ContainerLog.Rotation()
 
     public init(root: String, images: ImageStore, shimCommand: [String]) {
       self.root = root

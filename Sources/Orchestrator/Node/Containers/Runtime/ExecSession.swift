@@ -138,6 +138,7 @@ extension ExecSession: RunningCommand {
   /// Output that a program's descendants hold open is waited for so many looks after its end, and after anything came.
   /// Looks and not time: an agent that was kept from running has not seen yet what lies in the pipe.
   private static let drainLooks = 50
+  private static let inputGrace: Duration = .seconds(30)
 
   public func pump(
     _ send: @escaping @Sendable ([UInt8], _ isError: Bool) async throws -> Void
@@ -151,7 +152,8 @@ extension ExecSession: RunningCommand {
             while let piece = try? await stream.read() {
               activity.beginSending()
               defer { activity.endSending() }
-              do { try await send(piece, isError) } catch { return }
+              // Output for a client that has gone is dropped, so that the program can finish its input.
+              try? await send(piece, isError)
             }
           }
         }
@@ -172,7 +174,21 @@ extension ExecSession: RunningCommand {
 
   public func write(_ bytes: [UInt8]) async throws { try await input?.write(bytes) }
   public func endInput() { input?.close() }
-  public func abandon() { kill() }
+
+  /// Some clients disconnect as soon as they have sent their input, as Ansible's `k8s_cp` does. The program gets time
+  /// to process that input before it is killed.
+  public func abandon() {
+    guard input != nil, terminal.withLock({ $0 < 0 }) else { return kill() }
+    endInput()
+    let killer: Task<Void, any Error> = Task { [onKill] in
+      try await Task.sleep(for: Self.inputGrace)
+      onKill()
+    }
+    Task { [end] in
+      _ = await end.value
+      killer.cancel()
+    }
+  }
 }
 
 /// Whether output still moves.

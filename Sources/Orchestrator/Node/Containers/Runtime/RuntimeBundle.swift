@@ -234,6 +234,9 @@ struct RuntimeBundle {
       value["hugepageLimits"].append(["pageSize": Value(size), "limit": Value(bytes)])
     }
     if let shares = limits.cpuShares { value["cpu"]["shares"] = Value(shares) }
+    // crun converts shares by another formula since version 1.23. A resize, which writes the weight itself, could then
+    // lower the weight of a container that asks for more.
+    if cgroups == .version2, let weight = limits.cpuWeight { value["unified"]["cpu.weight"] = Value("\(weight)") }
     if let quota = limits.quotaPerPeriod {
       value["cpu"]["quota"] = Value(quota)
       value["cpu"]["period"] = Value(limits.cpuPeriod)

@@ -213,6 +213,7 @@ struct ContainerRecord: Sendable {
   var layers: [String]
   var cgroupPath: String
   var logPath: String
+  var logRotation: ContainerLog.Rotation = ContainerLog.Rotation()
   var stopSignal: Int32
   /// Whether it has a standard input that can be attached to.
   var hasInput = false
@@ -249,6 +250,9 @@ struct ContainerRecord: Sendable {
     if round > 0 { value["round"] = Value(round) }
     if !imageMounts.isEmpty { value["imageMounts"] = .array(imageMounts.map(\.json)) }
     if let user { value["user"] = user }
+    if logRotation != ContainerLog.Rotation() {
+      (value["logBytes"], value["logFiles"]) = (Value(logRotation.fileBytes), Value(logRotation.files))
+    }
     if !imageVolumes.isEmpty { value["imageVolumes"] = Value(imageVolumes) }
     return value
   }
@@ -270,6 +274,8 @@ struct ContainerRecord: Sendable {
     layers = value["layers"].strings
     self.cgroupPath = cgroupPath
     self.logPath = logPath
+    logRotation.fileBytes = value["logBytes"].int ?? logRotation.fileBytes
+    logRotation.files = value["logFiles"].int ?? logRotation.files
     stopSignal = value["stopSignal"].int.flatMap { Int32(exactly: $0) } ?? SIGTERM
     hasInput = value["input"].bool ?? false
     closesInputOnce = value["inputOnce"].bool ?? false

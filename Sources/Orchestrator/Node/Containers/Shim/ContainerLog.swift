@@ -22,11 +22,20 @@ public struct ContainerLog: ~Copyable {
   /// The longest piece of a line in one record, as in other CRI runtimes.
   static let lineBytes = 16 << 10
 
-  /// A log that has grown this large becomes an old one; so many old ones are kept (Kubernetes' defaults:
-  /// 10 MiB, 5 files with the current one).
-  public static let fileBytes = 10 << 20
-  static let oldFiles = 4
+  /// When a log is rotated. The defaults are kubelet's.
+  public struct Rotation: Sendable, Equatable {
+    public var fileBytes: Int = 10 << 20
+    /// How many files are kept, including the current one.
+    public var files: Int = 5
 
+    public init() {}
+
+    func removeExcessFiles(of path: String) {
+      for old in ContainerLog.oldFiles(of: path).dropLast(max(0, files - 1)) { unlink(old) }
+    }
+  }
+
+  private let rotation: Rotation
   private var file: Descriptor
   private let path: String
   private var size: Int
@@ -36,11 +45,12 @@ public struct ContainerLog: ~Copyable {
   /// How many records were lost because the file could not be written, for instance on a full disk.
   private(set) var lostRecords = 0
 
-  init(_ path: String) throws(SystemError) {
-    self.init(path, file: try Self.open(path))
+  init(_ path: String, rotation: Rotation = Rotation()) throws(SystemError) {
+    self.init(path, rotation, file: try Self.open(path))
   }
 
-  private init(_ path: String, file: consuming Descriptor) {
+  private init(_ path: String, _ rotation: Rotation, file: consuming Descriptor) {
+    self.rotation = rotation
     size = max(0, Int(lseek(file.number, 0, SEEK_END)))
     self.file = file
     self.path = path
@@ -67,7 +77,7 @@ public struct ContainerLog: ~Copyable {
     }
     file = fresh
     size = 0
-    for old in Self.oldFiles(of: path).dropLast(Self.oldFiles) { unlink(old) }
+    rotation.removeExcessFiles(of: path)
   }
 
   /// The files that were put aside, oldest first.
@@ -111,7 +121,7 @@ public struct ContainerLog: ~Copyable {
       }
     }
     write(records, count)
-    if size >= Self.fileBytes { rotate(at: time) }
+    if size >= rotation.fileBytes { rotate(at: time) }
   }
 
   /// Writes lines that never ended.

@@ -57,10 +57,7 @@ public struct ContainerLogReader: ~Copyable {
   public mutating func next() throws(SystemError) -> [UInt8]? {
     let piece = try file.read(upTo: Self.pieceBytes)
     if piece.isEmpty {
-      // At the end of a file that was put aside, the log goes on in the new one.
-      guard let fresh = try? Descriptor(opening: path, O_RDONLY | O_NOFOLLOW),
-        !Self.isSame(fresh, file)
-      else { return nil }
+      guard let fresh = successor() else { return nil }
       // What came between the last look and the change of files is still in the old one.
       let last = try file.read(upTo: Self.pieceBytes)
       if last.isEmpty { file = fresh }
@@ -80,11 +77,26 @@ public struct ContainerLogReader: ~Copyable {
     return output
   }
 
-  private static func isSame(_ a: borrowing Descriptor, _ b: borrowing Descriptor) -> Bool {
-    var first = stat()
-    var second = stat()
-    return fstat(a.number, &first) == 0 && fstat(b.number, &second) == 0
-      && first.st_ino == second.st_ino && first.st_dev == second.st_dev
+  /// The file in which the log goes on, if the open one has been rotated. A slow reader may be several files behind.
+  private func successor() -> Descriptor? {
+    var (own, other): (stat, stat) = (stat(), stat())
+    // The current file is opened before the old ones are listed, so that a rotation in between skips no file.
+    guard let current = try? Descriptor(opening: path, O_RDONLY | O_NOFOLLOW), fstat(file.number, &own) == 0,
+      fstat(current.number, &other) == 0, (other.st_dev, other.st_ino) != (own.st_dev, own.st_ino)
+    else { return nil }
+    let old: [(path: String, status: stat)] = ContainerLog.oldFiles(of: path).compactMap { path in
+      stat(path, &other) == 0 ? (path, other) : nil
+    }
+    // If the open file has been deleted, the times show which of the others are newer.
+    let next: Int? =
+      old.firstIndex { $0.status.st_ino == own.st_ino }.map { $0 + 1 }
+      ?? old.firstIndex {
+        ($0.status.st_mtim.tv_sec, $0.status.st_mtim.tv_nsec) >= (own.st_mtim.tv_sec, own.st_mtim.tv_nsec)
+      }
+    for candidate in old.dropFirst(next ?? old.count) {
+      if let opened = try? Descriptor(opening: candidate.path, O_RDONLY | O_NOFOLLOW) { return opened }
+    }
+    return current
   }
 
   /// `TIME STREAM TAG TEXT`

@@ -94,7 +94,7 @@ extension Shim {
     guard Disk.exists(SandboxFiles.status(files)) else {
       throw RuntimeError(.notFound, "the shim exited while starting the container")
     }
-    let log = try ContainerLog(container.logPath)
+    let log = try ContainerLog(container.logPath, rotation: container.logRotation)
     guard let identity = ProcessIdentity(file: SandboxFiles.process(files)), let process = identity.open() else {
       throw RuntimeError(.notFound, "the container exited while it had no shim; its exit code is not known")
     }

@@ -20,8 +20,13 @@ public struct ResourceUsage: Sendable, Equatable {
   /// The page cache, and what lies in swap, in bytes.
   public var cacheBytes: UInt64 = 0
   public var swapBytes: UInt64 = 0
+  /// The part of the working set that the kernel can drop: cached files that were read lately, and cached names.
+  public var reclaimableBytes: UInt64 = 0
   /// Of containers only.
   public var detail: ContainerDetail?
+
+  /// The memory that only the end of its processes would free.
+  public var unreclaimableBytes: UInt64 { workingSetBytes - min(workingSetBytes, reclaimableBytes) }
 }
 
 extension Cgroups {
@@ -40,7 +45,8 @@ extension Cgroups {
         memoryBytes: memory, workingSetBytes: memory - min(memory, fields["inactive_file"] ?? 0),
         residentBytes: fields["anon"] ?? 0, pageFaults: fields["pgfault"] ?? 0,
         majorPageFaults: fields["pgmajfault"] ?? 0, processes: Self.number(root + "/pids.current"),
-        cacheBytes: fields["file"] ?? 0, swapBytes: Self.number(root + "/memory.swap.current") ?? 0)
+        cacheBytes: fields["file"] ?? 0, swapBytes: Self.number(root + "/memory.swap.current") ?? 0,
+        reclaimableBytes: (fields["active_file"] ?? 0) + (fields["slab_reclaimable"] ?? 0))
     case .version1, .hybrid:
       let root = Self.root + "/memory" + path
       guard
@@ -55,7 +61,7 @@ extension Cgroups {
         residentBytes: fields["total_rss"] ?? 0, pageFaults: fields["total_pgfault"] ?? 0,
         majorPageFaults: fields["total_pgmajfault"] ?? 0,
         processes: Self.number("\(Self.root)/pids\(path)/pids.current"), cacheBytes: fields["total_cache"] ?? 0,
-        swapBytes: fields["total_swap"] ?? 0)
+        swapBytes: fields["total_swap"] ?? 0, reclaimableBytes: fields["total_active_file"] ?? 0)
     }
   }
 

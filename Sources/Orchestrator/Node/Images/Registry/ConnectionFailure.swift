@@ -36,10 +36,8 @@ public struct ConnectionFailure: Error, CustomStringConvertible {
       return "\(server) did not answer in time; check the server and \(proxy == nil ? "firewalls in between" : peer)"
     case .untrustedCertificate:
       return
-        """
-        the certificate of \(server) is signed by an unknown authority, or is not valid at the node's time; set its \
-        CA certificate as ca_file under \(tls)
-        """
+        "the certificate of \(server) is signed by an unknown CA; set that CA's certificate as ca_file under \(tls)"
+    case .invalidCertificate(let reason): return "\(server) is not trusted: \(reason)"
     case .otherName:
       return
         """

@@ -216,7 +216,7 @@ final class RegistryClient: Sendable {
       return answer
     } catch let failure as ConnectionFailure {
       switch failure.reason {
-      case .untrustedCertificate, .otherName, .clientCertificate, .handshake: throw failure
+      case .untrustedCertificate, .otherName, .invalidCertificate, .clientCertificate, .handshake: throw failure
       default: return try first.get()
       }
     }

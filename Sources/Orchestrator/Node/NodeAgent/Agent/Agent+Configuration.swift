@@ -14,7 +14,8 @@ extension Agent.Settings {
       "imageMinimumGCAge": Value(PodLifecycle.text(imageGarbageCollection.minimumAge)),
       "imageGCHighThresholdPercent": Value(imageGarbageCollection.highThreshold),
       "imageGCLowThresholdPercent": Value(imageGarbageCollection.lowThreshold),
-      "containerLogMaxSize": Value("\(ContainerLog.fileBytes >> 20)Mi"),
+      "containerLogMaxSize": Value(Quantity(Int64(runtime.logRotation.fileBytes), format: .binary).description),
+      "containerLogMaxFiles": Value(runtime.logRotation.files)
     ]
     for (key, amounts) in [
       ("evictionHard", eviction.hard), ("evictionSoft", eviction.soft),

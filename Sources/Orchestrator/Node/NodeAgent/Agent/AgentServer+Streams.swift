@@ -1,6 +1,7 @@
 import Containers
 import HTTPServer
 import KubeAPI
+import KubeClient
 
 extension AgentServer {
   /// The newest sandbox of a pod.
@@ -18,14 +19,11 @@ extension AgentServer {
       if case .running = $0.state { $0.name == name } else { false }
     }
     guard let container else { return .text(404, "container not found (\"\(name)\")") }
-    func isWanted(_ option: String) -> Bool {
-      ["1", "true"].contains(request.target.value(of: option))
-    }
     var wish = ExecRequest(request.target.values(of: "command"))
-    wish.hasTerminal = isWanted("tty")
-    wish.hasInput = isWanted("input")
-    wish.hasOutput = isWanted("output")
-    wish.hasError = isWanted("error") && !wish.hasTerminal
+    wish.hasTerminal = request.target.isTrue("tty")
+    wish.hasInput = request.target.isTrue("input")
+    wish.hasOutput = request.target.isTrue("output")
+    wish.hasError = request.target.isTrue("error") && !wish.hasTerminal
     guard wish.hasInput || wish.hasOutput || wish.hasError else {
       return .text(400, "you must specify at least 1 of stdin, stdout, stderr")
     }
@@ -84,11 +82,12 @@ extension AgentServer {
     do {
       let upgrade = try StreamUpgrade(
         request,
-        webSocket: ["SPDY/3.1+\(PortForwarder.protocolName)", PortChannels.protocolName],
+        webSocket: ["SPDY/3.1+\(PortForwarder.protocolName)"] + PortChannels.protocols,
         spdy: [PortForwarder.protocolName])
       let forwarder = PortForwarder(runtime: runtime, sandbox: sandbox)
-      if upgrade.protocolName == PortChannels.protocolName {
-        guard let channels = PortChannels(request.target.values(of: "port"), forwarder) else {
+      if PortChannels.protocols.contains(upgrade.protocolName) {
+        let ports: [String] = request.target.values(of: "port")
+        guard let channels = PortChannels(ports, forwarder, protocolName: upgrade.protocolName) else {
           return .text(400, "query parameter \"port\" must name ports")
         }
         return upgrade.response { stream in await channels.run(stream) }

@@ -57,7 +57,7 @@ struct AgentServer: Sendable {
     case "healthz" where segments.count == 1:
       return HTTPResponse(status: 200, body: .bytes(Array("ok".utf8)))
     case "stats" where segments == ["stats", "summary"]:
-      let isShort = request.target.query.contains { $0.name == "only_cpu_and_memory" && $0.value == "true" }
+      let isShort = request.target.isTrue("only_cpu_and_memory")
       return await metrics.summary(isShort: isShort)
     case "metrics" where segments == ["metrics", "resource"]: return await metrics.resources().compressed(for: request)
     case "metrics" where segments == ["metrics", "cadvisor"]: return await metrics.containers().compressed(for: request)
@@ -114,7 +114,7 @@ struct AgentServer: Sendable {
     do {
       options = try LogOptions(target, now: .wallClock())
     } catch {
-      return .text(400, "\(error)")
+      return .text(400, error.message)
     }
     let object = pods.get(namespace: namespace, name: pod)
     let status = object.map { PodManifest($0).recordedStatus(container) } ?? .null

@@ -220,7 +220,7 @@ struct EvictionManager: Sendable {
     guard signal.pressure == .disk else {
       let used = await runtime.usage(of: [sandbox], now: .wallClock())
       func amount(_ usage: ResourceUsage?) -> Int64 {
-        Int64(clamping: (signal == .memory ? usage?.workingSetBytes : usage?.processes) ?? 0)
+        Int64(clamping: (signal == .memory ? usage?.unreclaimableBytes : usage?.processes) ?? 0)
       }
       candidate.usage = amount(used.sandboxes[sandbox.id])
       for container in sandbox.containers {

@@ -71,6 +71,7 @@ struct ContainerPreparation: Sendable {
   ) async throws -> [(name: String, value: String)] {
     var environment: [(name: String, value: String)] = []
     var positions: [String: Int] = [:]
+    var objects: EnvironmentSources = EnvironmentSources(api: api, namespace: pod.namespace)
     func put(_ name: String, _ value: String) {
       if let index = positions[name] {
         environment[index].value = value
@@ -88,37 +89,30 @@ struct ContainerPreparation: Sendable {
       let kind = source.has("secretRef") ? "secret" : "configmap"
       let reference = source[kind == "secret" ? "secretRef" : "configMapRef"]
       let name = reference["name"].string ?? ""
-      guard let found = try await fetch(kind, pod.namespace, name) else {
+      guard let found = try await objects.read(kind == "secret" ? .secret : .configMap, name) else {
         if reference["optional"].bool == true { continue }
         throw PreparationError("\(kind) \"\(name)\" not found")
       }
-      for (key, bytes) in PodVolumes.content(of: found) {
-        put(prefix + key, String(decoding: bytes, as: UTF8.self))
-      }
+      for (key, value) in found.sorted(by: { $0.key < $1.key }) { put(prefix + key, value) }
     }
     for variable in spec["env"].elements {
       guard let name = variable["name"].string else { continue }
       let source = variable["valueFrom"]
       if source.isNull {
-        put(name, Self.expand(variable["value"].string ?? "", environment))
-      } else if let value = try await value(from: source, pod, spec, object) {
+        let value: String = Self.replaceVariables(in: variable["value"].string ?? "") { name in
+          positions[name].map { environment[$0].value } ?? "$(\(name))"
+        }
+        put(name, value)
+      } else if let value = try await value(from: source, pod, spec, object, &objects) {
         put(name, value)
       }
     }
     return environment
   }
 
-  /// Variables are text: what a config map has as `binaryData` is for volumes alone.
-  private func fetch(_ kind: String, _ namespace: String, _ name: String) async throws -> Value? {
-    if kind == "secret" { return try await api.secret(namespace: namespace, name: name) }
-    var found = try await api.configMap(namespace: namespace, name: name)
-    found?.remove("binaryData")
-    return found
-  }
-
   /// The value of a variable; nil where an optional source is missing.
   private func value(
-    from source: Value, _ pod: PodManifest, _ spec: Value, _ object: Value
+    from source: Value, _ pod: PodManifest, _ spec: Value, _ object: Value, _ objects: inout EnvironmentSources
   ) async throws -> String? {
     if let path = source["fieldRef"]["fieldPath"].string {
       guard let value = PodFields.value(path, of: object) else {
@@ -144,18 +138,17 @@ struct ContainerPreparation: Sendable {
       let name = reference["name"].string ?? ""
       let wanted = reference["key"].string ?? ""
       let isOptional = reference["optional"].bool ?? false
-      guard let object = try await fetch(kind, pod.namespace, name) else {
+      guard let values = try await objects.read(kind == "secret" ? .secret : .configMap, name) else {
         if isOptional { return nil }
         throw PreparationError("\(kind) \"\(name)\" not found")
       }
-      guard let bytes = PodVolumes.content(of: object).first(where: { $0.key == wanted })?.bytes
-      else {
+      guard let value = values[wanted] else {
         if isOptional { return nil }
         let words = kind == "secret" ? "Secret" : "ConfigMap"
         throw PreparationError(
           "couldn't find key \(wanted) in \(words) \(pod.namespace)/\(name)")
       }
-      return String(decoding: bytes, as: UTF8.self)
+      return value
     }
     throw PreparationError(
       "a variable's valueFrom \(source.members.first?.key ?? "") is not supported")

@@ -347,6 +347,8 @@ actor PodWorker {
 
   func volumesChanged() {
     hasStaleVolumes = true
+    // The ConfigMap or Secret that the pod waits for may have been created.
+    if !lifecycle.hasVolumes { hasMountNews = true }
     poke()
   }
 

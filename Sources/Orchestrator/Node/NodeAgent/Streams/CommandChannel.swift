@@ -94,7 +94,7 @@ struct ChannelCoding: Sendable {
   init(protocolName: String) { isText = protocolName.hasSuffix("base64.channel.k8s.io") }
 
   func encode(_ channel: UInt8, _ bytes: [UInt8]) -> [UInt8] {
-    isText ? [UInt8(ascii: "0") + channel] + Array(Base64.encode(bytes).utf8) : [channel] + bytes
+    isText ? [UInt8(ascii: "0") &+ channel] + Array(Base64.encode(bytes).utf8) : [channel] + bytes
   }
 
   /// Nil for a message that isn't one.
@@ -165,7 +165,7 @@ final class WebSocketCommandChannel: CommandChannel {
   func finish(_ status: Value) async {
     let text = CommandProtocol.end(status, in: protocolName)
     if !text.isEmpty { try? await stream.write(coding.encode(Number.status, text)) }
-    stream.close()
+    stream.closeAfterDelivery()
   }
 }
 
@@ -229,6 +229,6 @@ final class SPDYCommandChannel: CommandChannel {
       let text = CommandProtocol.end(status, in: protocolName)
       try? await connection.send(SPDYWriter.data(id, text, isLast: true))
     }
-    connection.close()
+    connection.closeAfterDelivery()
   }
 }

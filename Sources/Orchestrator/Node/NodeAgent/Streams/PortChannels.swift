@@ -6,7 +6,8 @@ import HTTPServer
 /// wrong. On each the port's number comes first, its low byte before its high one. Every port is connected to once;
 /// the WebSocket ends with the last connection. Source: Kubernetes, `v4.channel.k8s.io` of port-forward.
 struct PortChannels: Sendable {
-  static let protocolName = "v4.channel.k8s.io"
+  /// A client that names no protocol speaks the first of these.
+  static let protocols: [String] = ["v4.channel.k8s.io", "v4.base64.channel.k8s.io", ""]
 
   enum Limits {
     /// Ports of one request: a channel's number is a byte.
@@ -15,15 +16,17 @@ struct PortChannels: Sendable {
 
   let forwarder: PortForwarder
   let ports: [UInt16]
+  private let coding: ChannelCoding
 
   /// Reads the ports that a request names: `port=80,443`, or the item several times.
   ///
   /// - Returns: nil where it names none, too many, or something else.
-  init?(_ items: [String], _ forwarder: PortForwarder) {
+  init?(_ items: [String], _ forwarder: PortForwarder, protocolName: String) {
     let texts = items.flatMap { $0.split(separator: ",") }
     ports = texts.compactMap { UInt16($0) }.filter { $0 > 0 }
     guard ports.count == texts.count, (1...Limits.ports).contains(ports.count) else { return nil }
     self.forwarder = forwarder
+    coding = ChannelCoding(protocolName: protocolName)
   }
 
   /// Serves until the client goes, or all connections have ended.
@@ -32,15 +35,15 @@ struct PortChannels: Sendable {
     do {
       for (index, port) in ports.enumerated() {
         let number = [UInt8(port & 0xFF), UInt8(port >> 8)]
-        try await stream.write([UInt8(2 * index)] + number)
-        try await stream.write([UInt8(2 * index + 1)] + number)
+        try await stream.write(coding.encode(UInt8(2 * index), number))
+        try await stream.write(coding.encode(UInt8(2 * index + 1), number))
       }
       for (index, port) in ports.enumerated() {
         switch await forwarder.connect(port) {
         case .success(let connection): connections.append(connection)
         case .failure(let refusal):
           connections.append(nil)
-          try await stream.write([UInt8(2 * index + 1)] + refusal.message.utf8)
+          try await stream.write(coding.encode(UInt8(2 * index + 1), Array(refusal.message.utf8)))
         }
       }
     } catch {
@@ -53,31 +56,31 @@ struct PortChannels: Sendable {
       for (index, connection) in opened.enumerated() {
         guard let connection else { continue }
         group.addTask {
-          await Self.pump(from: connection, channel: UInt8(2 * index), to: stream)
+          await pump(from: connection, channel: UInt8(2 * index), to: stream)
           return false
         }
       }
       group.addTask {
-        await Self.distribute(stream, opened)
+        await distribute(stream, opened)
         return true
       }
       var open = opened.count { $0 != nil }
       while open > 0, let isClientGone = await group.next(), !isClientGone { open -= 1 }
       for connection in opened { connection?.close() }
-      stream.close()
+      stream.closeAfterDelivery()
       group.cancelAll()
     }
   }
 
   /// Hands on what a port sends, until it has ended.
-  private static func pump(
+  private func pump(
     from connection: ByteStream, channel: UInt8, to stream: ByteStream
   ) async {
     do {
       while let bytes = try await connection.read() {
         for start in stride(from: 0, to: bytes.count, by: PortForwarder.Limits.pieceBytes) {
           let end = min(start + PortForwarder.Limits.pieceBytes, bytes.count)
-          try await stream.write([channel] + bytes[start..<end])
+          try await stream.write(coding.encode(channel, Array(bytes[start..<end])))
         }
       }
     } catch {
@@ -86,14 +89,14 @@ struct PortChannels: Sendable {
   }
 
   /// Hands on what the client sends, until it goes.
-  private static func distribute(_ stream: ByteStream, _ connections: [ByteStream?]) async {
+  private func distribute(_ stream: ByteStream, _ connections: [ByteStream?]) async {
     do {
       while let message = try await stream.read() {
-        guard let channel = message.first, channel % 2 == 0, channel / 2 < connections.count,
-          message.count > 1
+        guard let (channel, bytes) = coding.decode(message), channel % 2 == 0, channel / 2 < connections.count,
+          !bytes.isEmpty
         else { continue }
         // A port that takes no more is no reason to end the others.
-        try? await connections[Int(channel / 2)]?.write(Array(message.dropFirst()))
+        try? await connections[Int(channel / 2)]?.write(bytes)
       }
     } catch {
       // A broken connection and a closed one mean the same here.

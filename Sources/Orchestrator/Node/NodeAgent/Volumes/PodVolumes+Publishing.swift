@@ -41,18 +41,21 @@ extension PodVolumes {
     }
     isPublished = true
     guard let before else { return }
-    for name in Disk.names(in: volume) where !name.hasPrefix("..") && !names.contains(name) {
-      unlink("\(volume)/\(name)")
-    }
+    for name in Self.publishedNames(in: volume).subtracting(names) { unlink("\(volume)/\(name)") }
     if before.hasPrefix(".."), !before.contains("/") {
       try? Disk.removeTree("\(volume)/\(before)")
     }
   }
 
+  /// The volume's other entries are mount points of the runtime. Removing one would unmount a container's file.
+  private static func publishedNames(in volume: String) -> Set<String> {
+    Set(Disk.names(in: volume).filter { Disk.target(ofLink: "\(volume)/\($0)") == "..data/\($0)" })
+  }
+
   /// Whether a volume already has exactly this content.
   private func isShown(_ files: Files, by volume: String) -> Bool {
     guard Disk.kind(volume + "/..data") != nil else { return false }
-    let shown = Set(Disk.names(in: volume).filter { !$0.hasPrefix("..") })
+    let shown = Self.publishedNames(in: volume)
     guard shown == Set(files.byPath.keys.map({ String($0.prefix { $0 != "/" }) })) else {
       return false
     }

@@ -108,11 +108,13 @@ struct PodVolumes: Sendable {
     return [tokens.timeToRenewal, retry].compactMap(\.self).min()
   }
 
-  /// Prepares the volumes that a pod's containers use; directories that are there already stay.
+  /// Prepares the volumes that a pod's containers use; directories that are there already stay. A volume that fails
+  /// doesn't hold up the others, one of which may be the cure: a CSI driver may create a Secret that the pod mounts.
   ///
   /// - Parameter mounted: called when it is worth trying again after ``MountPending``.
   func prepare(_ pod: PodManifest, mounted: @escaping @Sendable () -> Void = {}) async throws {
     var isPending = false
+    var failures: [PreparationError] = []
     try Disk.makeDirectories(paths.volumes(pod.uid), mode: 0o750)
     // The sandbox mounts these at its start, used or not: an ephemeral container may come for one later.
     for volume in memoryVolumes(pod) { try emptyDirectory(at: volume.path, pod) }
@@ -126,11 +128,12 @@ struct PodVolumes: Sendable {
         try await prepare(pod, name, source.key, source.value, mounted)
       } catch is MountPending {
         isPending = true
-      } catch let error as SystemError {
-        throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error)
-      } catch let error as PreparationError {
-        throw PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error)
+      } catch let error where !Task.isCancelled {
+        failures.append(PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error))
       }
+    }
+    if let first = failures.first {
+      throw failures.count == 1 ? first : PreparationError(failures.map { "\($0)" }.joined(separator: "; "))
     }
     if isPending { throw MountPending() }
   }
@@ -239,7 +242,11 @@ struct PodVolumes: Sendable {
         let policy = pod.object["spec"]["securityContext"]["fsGroupChangePolicy"].string
         let owner = VolumeGroup(group: group, trustsRoot: policy == "OnRootMismatch")
         // Whoever has a million files there must not hold up the agent's lease.
-        try await Disk.onThread { try owner.own(local) }
+        let warning: String? = try await Disk.onThread { try owner.own(local, isInUse: isInUse(local, besides: pod)) }
+        if let warning {
+          api.announce(
+            .init(isWarning: true, reason: VolumeGroup.inUseReason, message: warning, container: ""), about: pod)
+        }
       }
     } else {
       throw PreparationError("this node can mount only csi, nfs, hostPath and local PersistentVolumes")
@@ -249,6 +256,14 @@ struct PodVolumes: Sendable {
     guard source.has("local"), let own = volume["metadata"]["name"].string else { return }
     localEntries.byVolume.withLock {
       $0[name] = .init(kind: source["volumeMode"] == "Block" ? .device : .local, name: own, source: path)
+    }
+  }
+
+  /// Whether a volume of another running pod leads to this directory.
+  private func isInUse(_ directory: String, besides pod: PodManifest) -> Bool {
+    Disk.names(in: paths.pods).contains { uid in
+      uid != pod.uid && pathInSandbox(uid, paths.volumes(uid)) != nil
+        && Disk.names(in: paths.volumes(uid)).contains { Disk.target(ofLink: paths.volume(uid, $0)) == directory }
     }
   }
 

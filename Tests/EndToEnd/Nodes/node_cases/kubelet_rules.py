@@ -1,0 +1,109 @@
+"""Rules of kubelet that its documentation doesn't state."""
+
+import subprocess
+
+from api import is_ready, manifest
+from harness import wait_until
+from node_case import IDLE, NodeCase, container, only, quick
+
+DATA = [{"name": "data", "mountPath": "/data"}]
+
+
+class KubeletRules(NodeCase):
+    def device(self, script):
+        """Returns a loop device that `script`, which finds it in $1, has prepared."""
+        image = self.node().machine.disk / f"{self.namespace}.image"
+        image.write_bytes(bytes(32 << 20))
+        loop = subprocess.check_output(["losetup", "--find", "--show", image], text=True).strip()
+        self.addCleanup(subprocess.run, ["losetup", "--detach", loop])
+        subprocess.run(["sh", "-ec", script, "-", loop], check=True, capture_output=True)
+        return loop
+
+    def local_claim(self, path, read_only=False, **fields):
+        here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [self.node().name]}
+        common = {"storageClassName": self.namespace, "accessModes": ["ReadWriteOnce"]}
+        self.api.apply(
+            manifest("PersistentVolume", self.namespace, spec={
+                "local": {"path": path}, "capacity": {"storage": "1Gi"}, **common, **fields,
+                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}}}),
+            manifest("PersistentVolumeClaim", "data", self.namespace, spec={
+                "resources": {"requests": {"storage": "1Gi"}}, "volumeName": self.namespace, **common}))
+        return [{"name": "data", "persistentVolumeClaim": {"claimName": "data", "readOnly": read_only}}]
+
+    @quick("embedded")
+    def test_a_file_mounted_inside_a_config_map_survives_its_update(self):
+        self.api.apply(*(manifest("ConfigMap", name, self.namespace, data={name: name}) for name in ("outer", "inner")))
+        mounts = [{"name": "outer", "mountPath": "/conf"}, {"name": "inner", "mountPath": "/conf/inner", "subPath": "inner"}]
+        self.create_pod("app", self.node(), container(volumeMounts=mounts),
+                        volumes=[{"name": name, "configMap": {"name": name}} for name in ("outer", "inner")])
+        self.wait_for_pod("app")
+        self.api.patch("ConfigMap", "outer", {"data": {"outer": "changed"}}, self.namespace)
+        # An update of the pod makes kubelet refresh its volumes now.
+        self.api.patch("Pod", "app", {"metadata": {"annotations": {"a": "b"}}}, self.namespace)
+        wait_until("the folder is updated", lambda: self.exec("app", "cat /conf/outer") == "changed", 180)
+        self.assertEqual(self.exec("app", "cat /conf/inner"), "inner")
+
+    def test_thousands_of_variables_come_from_one_secret(self):
+        self.api.apply(manifest("Secret", "big", self.namespace, stringData={"key": "value"}))
+        env = [{"name": f"V{number}", "valueFrom": {"secretKeyRef": {"name": "big", "key": "key"}}} for number in range(5000)]
+        self.assertEqual(self.run_pod("app", self.node(), container("env | grep -c =value", env=env)), "5000\n")
+
+    def test_only_the_first_pod_of_a_local_volume_applies_its_group(self):
+        self.node().sh(f"mkdir -p /var/lib/{self.namespace}")
+        volumes = self.local_claim(f"/var/lib/{self.namespace}")
+        self.create_pod("first", self.node(), container(f"umask 077; echo >/data/key; {IDLE}", volumeMounts=DATA), volumes=volumes,
+                        securityContext={"fsGroup": 1000})
+        wait_until("the key is written", lambda: self.wait_for_pod("first") and self.exec("first", "ls /data"))
+        reader = container("stat -c '%a %g' /data/key", volumeMounts=DATA)
+        self.assertEqual(self.run_pod("second", self.node(), reader, volumes=volumes, securityContext={"fsGroup": 2000}), "600 1000\n")
+
+    def test_a_damaged_file_system_is_not_mounted(self):
+        loop = self.device("mkfs.ext4 -q $1; printf 'clri <2>\\nssv state 2\\n' | debugfs -w -f - $1")
+        self.create_pod("app", self.node(), container(volumeMounts=DATA), volumes=self.local_claim(loop))
+        self.wait_for_event("app", "FailedMount", "fsck")
+        self.delete_pod("app")
+
+    @only("embedded", "containerd")
+    def test_a_read_only_claim_leaves_its_device_unchanged(self):
+        loop = self.device("mkfs.ext4 -q $1")
+        before = subprocess.check_output(["sha256sum", loop])
+        self.run_pod("app", self.node(), container("ls /data", volumeMounts=DATA), volumes=self.local_claim(loop, read_only=True))
+        self.delete_pod("app")
+        self.assertEqual(subprocess.check_output(["sha256sum", loop]), before)
+
+    @only("embedded", "containerd")
+    def test_a_wiped_device_is_formatted_once_its_class_allows_it(self):
+        loop = self.device("mkfs.ext4 -q $1; wipefs -a $1")
+        self.api.apply(manifest("StorageClass", self.namespace, provisioner="kubernetes.io/no-provisioner"))
+        self.create_pod("app", self.node(), container(volumeMounts=DATA), volumes=self.local_claim(loop))
+        self.wait_for_event("app", "FailedMount", "martlet.io/format-unrecognized-devices")
+        self.api.patch("StorageClass", self.namespace, {"metadata": {"annotations": {"martlet.io/format-unrecognized-devices": "true"}}})
+        self.wait_for_pod("app")
+        self.delete_pod("app")
+
+    def test_corrected_mount_options_end_the_wait(self):
+        volumes = self.local_claim(self.device("mkfs.ext4 -q $1"), mountOptions=["nonsense"])
+        self.create_pod("app", self.node(), container(volumeMounts=DATA), volumes=volumes)
+        self.wait_for_event("app", "FailedMount", "nonsense")
+        self.api.patch("PersistentVolume", self.namespace, {"spec": {"mountOptions": ["noatime"]}})
+        if self.kind == "kubelet":
+            # kubelet keeps the volume that it has read for as long as the pod exists.
+            self.delete_pod("app")
+            self.create_pod("app", self.node(), container(volumeMounts=DATA), volumes=volumes)
+        self.wait_for_pod("app", is_ready)
+        self.delete_pod("app")
+
+    @only("embedded", "containerd")
+    def test_logs_are_rotated_as_the_flags_say(self):
+        node = self.own_node("--container-log-max-size=64Ki", "--container-log-max-files=2")
+        node.start()
+        self.create_pod("app", node, container("while :; do seq 5000; sleep 1; done"))
+        self.wait_for_pod("app")
+        seen = set()
+
+        def has_rotated_often():
+            names = node.sh(f"ls /var/log/pods/{self.namespace}_app_*/main").split()
+            seen.update(names)
+            return len(seen) >= 4 and len(names) == 2
+
+        wait_until("the log is rotated, and one old file is kept", has_rotated_often, 60)
