@@ -31,6 +31,8 @@ final class DataChecker {
     guard write.isRemoval, let deletion = state.deletion(of: object.uid) else { return }
     for pod in state.pods
     where pod.namespace == object.namespace && pod.claims.contains(where: { $0.claim == object.name }) {
+      // A pod that has ended and is deleted in the foreground waits for its own claims, so those have to go first.
+      if object.controllerUID == pod.uid, pod.object["metadata"]["deletionGracePeriodSeconds"] == 0 { continue }
       let binding: Write? = state.history(of: pod.uid).first { !PodView($0.new).nodeName.isEmpty }
       story.check(binding?.revision ?? .max > deletion.revision, .dataStays, object, "is gone, and \(pod.name) uses it")
     }
