@@ -238,7 +238,7 @@ class Procedures(unittest.TestCase):
     def machines_with_a_bucket(self, port):
         """Returns a fresh control-plane machine and a worker, with the settings of VolumeBackup.md."""
         machines, server = [self.machine("node-0"), self.machine("node-1")], f"{self.site.network.gateway}:{port}"
-        for machine, folder in zip(machines, ("node/volumes", "volumes"), strict=True):
+        for machine in machines:
             write_script(machine.programs / "martlet", WITHOUT_SYSTEMD)
             # The machine's root is an overlay, which can't hold the upper layers of containers' overlays.
             machine.run(["sh", "-ec", "mkdir -p data /var/lib/martlet; mount --bind data /var/lib/martlet"])
@@ -247,7 +247,7 @@ class Procedures(unittest.TestCase):
                 "S3": f"--etcd-s3 --etcd-s3-endpoint {server} --etcd-s3-insecure --etcd-s3-bucket backups --etcd-s3-encryption-key-file key",
                 "AWS_ACCESS_KEY_ID": buckets_servers.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": buckets_servers.SECRET_KEY,
                 "RESTIC_REPOSITORY": f"s3:http://{server}/backups/volumes", "RESTIC_PASSWORD_FILE": "key", "NODE": machine.name,
-                "VOLUMES": f"/var/lib/martlet/{folder}", "KUBECONFIG": "/var/lib/martlet/kubeconfig"}
+                "KUBECONFIG": "/var/lib/martlet/kubeconfig"}
         return machines
 
     def test_volume_backup(self):
