@@ -9,9 +9,16 @@ protocol Part {
   /// Returns when the next part can rely on this one.
   func waitUntilReady() async throws
 
+  /// Called when all parts have started. Waits for what may depend on a later part.
+  func finishStart() async throws
+
   /// Blocks until the processes have exited, except those that outlive the supervisor. Also called after a start that
   /// failed halfway.
   func stop()
+}
+
+extension Part {
+  func finishStart() async throws {}
 }
 
 /// Thrown by a part so that all parts start again, with what it has saved. Pods keep running.
@@ -27,6 +34,7 @@ extension [any Part] {
       try await part.start()
       try await part.waitUntilReady()
     }
+    for part in self { try await part.finishStart() }
     return try await body()
   }
 }

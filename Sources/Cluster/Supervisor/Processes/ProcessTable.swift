@@ -28,6 +28,9 @@ final class ProcessTable {
   var onRemoval: (ManagedProcess) throws -> Void = { _ in }
   /// Whether a start goes on although this process has exited. It is then restarted, as it would be later.
   var toleratesExit: (ManagedProcess) -> Bool = { _ in false }
+  /// Once the API serves, only a wrong flag ends the start. The operator needs the API to mend what holds up the other
+  /// parts, such as a dead webhook.
+  var isAPIServing: Bool = false
   private let directory: String
 
   init(directory: String, isStopping: @escaping () -> Bool) {
@@ -62,7 +65,7 @@ final class ProcessTable {
     while isNeeded: @autoclosure () -> Bool = true, _ isReady: () async -> Bool
   ) async throws {
     let began = ContinuousClock.now
-    var plan = WaitPlan(idleTimeout: idleTimeout)
+    var plan = WaitPlan(idleTimeout: isAPIServing ? nil : idleTimeout)
     while await !isReady() {
       if isStopping() { throw CancellationError() }
       guard isNeeded() else { return }
@@ -73,11 +76,11 @@ final class ProcessTable {
           try retire(process)
           continue
         }
-        if toleratesExit(process) {
-          try revive(process)
+        if toleratesExit(process) || isAPIServing && end.status != .usage {
+          try revive(process, isStarting: true)
           continue
         }
-        let lines: String = process.part == "store" ? process.logTail(lines: Self.errorLines) : process.logTail()
+        let lines: String = Self.lastLines(of: process)
         throw StartFailure(
           """
           \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(lines)
@@ -115,7 +118,7 @@ final class ProcessTable {
     }
   }
 
-  private func revive(_ process: ManagedProcess) throws(MachineRemoved) {
+  private func revive(_ process: ManagedProcess, isStarting: Bool = false) throws(MachineRemoved) {
     guard let end = process.end, let action = process.nextAction() else { return }
     do {
       switch action {
@@ -123,10 +126,10 @@ final class ProcessTable {
       case .retire: try retire(process)
       case .restart:
         say("{part} exited with {status}; restarting it", metadata: ["part": "\(process.name)", "status": "\(end)"])
-        if process.part == "store", end.status == .failure {
+        if process.part == "store" || isStarting, end.status == .failure {
           say(
             "the last lines of {path}: {lines}",
-            metadata: ["path": "\(process.logPath)", "lines": "\(process.logTail(lines: Self.errorLines))"])
+            metadata: ["path": "\(process.logPath)", "lines": "\(Self.lastLines(of: process))"])
         }
         try process.start()
       }
@@ -135,6 +138,10 @@ final class ProcessTable {
     } catch {
       say("{error}", metadata: ["msg": "cannot restart a part", "error": "\(error)"])
     }
+  }
+
+  private static func lastLines(of process: ManagedProcess) -> String {
+    process.part == "store" ? process.logTail(lines: errorLines) : process.logTail()
   }
 
   private func retire(_ process: ManagedProcess) throws {
