@@ -6,8 +6,7 @@ import Primitives
 /// A link that signs a browser in to the web UI.
 public enum SignInLink {
   /// The secret is in the fragment, which browsers send to nobody.
-  public static func link(kubeconfig path: String) async throws -> String {
-    let kubeconfig = try Kubeconfig(path: path)
+  public static func link(_ kubeconfig: Kubeconfig) async throws -> String {
     let answer = try await APIClient(kubeconfig, userAgent: "martlet-ui").post("/ui/links")
     guard let server = kubeconfig.servers.first, let secret = answer["secret"].string else {
       throw StartFailure("the server returned no link")
@@ -19,7 +18,7 @@ public enum SignInLink {
   /// log.
   static func invitation(kubeconfig path: String) async -> String {
     let isJournal = isatty(STDOUT_FILENO) == 0 && ProcessInfo.processInfo.environment["JOURNAL_STREAM"] != nil
-    guard !isJournal, let link = try? await link(kubeconfig: path) else {
+    guard !isJournal, let link = try? await link(Kubeconfig(path: path)) else {
       return "To see the cluster in a browser: martlet ui --kubeconfig \(path)"
     }
     return "See it in a browser (the link works once, within 10 minutes; 'martlet ui' prints another):\n\n  \(link)\n"

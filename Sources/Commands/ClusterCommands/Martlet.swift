@@ -29,7 +29,8 @@ struct Martlet: AsyncParsableCommand {
     subcommands: cluster + Orchestrator.tools + EntryPoint.storeCommands + Orchestrator.parts)
 
   private static let cluster: [any ParsableCommand.Type] = [
-    UpCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self, LeaveCommand.self,
+    UpCommand.self, StatusCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self,
+    LeaveCommand.self,
     RemoveCommand.self,
     ClusterSnapshotCommand.self, SecretsEncryptCommand.self, NodeSpaceCommand.self, ServiceCommand.self,
     CertificateCommand.self, VersionCommand.self,
@@ -39,6 +40,7 @@ struct Martlet: AsyncParsableCommand {
 @MainActor public func runMartlet() async {
   Orchestrator.runShimIfAsked(Array(CommandLine.arguments.dropFirst()))
   await EntryPoint.run(Martlet.self) {
-    S3Flags.normalise(Orchestrator.normalise(SupervisedNode.normalise($0) { MachineNetwork.hasNode }))
+    let arguments: [String] = try UpConfigFile.expand(SupervisedNode.normalise($0) { MachineNetwork.hasNode })
+    return S3Flags.normalise(Orchestrator.normalise(arguments))
   }
 }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KubeClient
 import Machines
 import Primitives
 import Supervisor
@@ -15,14 +16,14 @@ struct UICommand: AsyncParsableCommand {
         martlet ui --kubeconfig viewer.kubeconfig
       """)
 
-  @Option(help: "Kubeconfig file (default: $KUBECONFIG, or the data directory's).")
+  @Option(help: ArgumentHelp(Kubeconfig.searchHelp))
   var kubeconfig: String?
 
   @Option(help: ArgumentHelp(DataDirectory.help))
   var dataDir: String?
 
   func run() async throws {
-    let path = try DataDirectory.administrator(dataDir: dataDir, kubeconfig: kubeconfig).kubeconfig
-    do { print(try await SignInLink.link(kubeconfig: path)) } catch { throw StartFailure(cause: error) }
+    let found: Kubeconfig = try .find(kubeconfig, dataDir: dataDir)
+    do { print(try await SignInLink.link(found)) } catch { throw StartFailure(cause: error) }
   }
 }

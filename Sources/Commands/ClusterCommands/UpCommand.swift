@@ -32,6 +32,11 @@ struct UpCommand: AsyncParsableCommand {
         martlet down --purge
       """)
 
+  @Option(
+    help: ArgumentHelp(
+      "YAML file whose keys are this command's flags. The command line overrides it.", valueName: "file"))
+  var config: String?
+
   @OptionGroup var machine: MachineFlags
 
   @Option(
@@ -58,7 +63,10 @@ struct UpCommand: AsyncParsableCommand {
     let options = try UpOptions(self)
     if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
     if machine.service {
-      return try await SystemService.install(arguments: Array(CommandLine.arguments.dropFirst()), join: options.join)
+      var arguments: [String] = Array(CommandLine.arguments.dropFirst())
+      // The service reads the file at each start, but other commands look for its data directory in its arguments.
+      if let config { arguments.insert(contentsOf: try UpConfigFile(path: config).arguments(of: "data-dir"), at: 1) }
+      return try await SystemService.install(arguments: arguments, join: options.join)
     }
     try snapshots.checkFiles()
     try Preflight.checkMachine(options)

@@ -169,13 +169,16 @@ struct APIServerCommand: AsyncParsableCommand {
     let directory = dataDir ?? identity.certDir ?? (files.contains(nil) ? "martlet-apiserver" : nil)
     var configuration = KubeAPIServer.Configuration(dataDirectory: directory, storeEndpoints: endpoints)
     configuration.kubelets.isKubeadmPKI = directory == nil
-    if let directory { configuration.addMetrics = { BackupStatus.addMetrics(of: directory, to: &$0) } }
+    if let directory {
+      configuration.addMetrics = { BackupStatus.addMetrics(of: directory, to: &$0) }
+      configuration.backups = { BackupStatus.report(of: directory) }
+    }
     (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)
     try identity.apply(to: &configuration)
     try peers.apply(to: &configuration)
     configuration.storeTLS = { [etcdCafile, etcdCertfile, etcdKeyfile] in
       HTTP2Transport.TLS(
-        roots: try etcdCafile.map { TrustedAuthorities.rooted(pem: try Self.read($0, "--etcd-cafile")) } ?? "",
+        roots: try etcdCafile.map { try Self.read($0, "--etcd-cafile") } ?? "",
         certificate: try etcdCertfile.map { try Self.read($0, "--etcd-certfile") },
         key: try etcdKeyfile.map { try Self.read($0, "--etcd-keyfile") })
     }

@@ -1,22 +1,23 @@
 import ArgumentParser
+import ClusterHealth
+import Diagnostics
 import KubeAPI
 import KubeClient
+import KubeSchema
+import Machines
 import Primitives
 import Reachability
 import Scheduler
 
-#if canImport(Glibc)
-  import Glibc
-#endif
-
-/// `martlet explain`: why a pod goes where it goes, or nowhere; why a Service or an Ingress can't be reached.
+/// `martlet explain`: why a pod fails, and goes where it goes; why a Service or an Ingress can't be reached.
 struct ExplainCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "explain",
-    abstract: "Print a pod's scheduling decision, or why a Service or an Ingress can't be reached.",
+    abstract: "Print why a pod fails and where it is scheduled, or why a Service or an Ingress can't be reached.",
     discussion: """
-      For a pod: each node, filter and score, recomputed by the scheduler's own code from the current cluster state. \
-      A pod that is already scheduled is treated as pending.
+      For a pod with trouble: the cause, its newest events and its last log lines. For every pod: each node, filter \
+      and score, recomputed by the scheduler's own code from the current cluster state. A pod that is already \
+      scheduled is treated as pending.
 
       For a Service or an Ingress: each hop down to the pods, and the first broken one. No request is sent to the pods.
 
@@ -28,37 +29,83 @@ struct ExplainCommand: AsyncParsableCommand {
   @Argument(help: "pod/NAME, service/NAME or ingress/NAME. NAME alone is a pod.")
   var object: String
 
-  @Option(name: [.short, .long], help: "The object's namespace.")
-  var namespace = "default"
+  @Option(name: [.short, .long], help: "The object's namespace (default: the kubeconfig's, or 'default').")
+  var namespace: String?
 
   @Option(help: "For a Service: the client pod to check network policies for, as NAME or NAMESPACE/NAME.")
   var from: String?
 
-  @Option(help: "Kubeconfig file (default: the environment variable KUBECONFIG).")
+  @Option(help: "Kubeconfig file (default: $KUBECONFIG, or ~/.kube/config, or the data directory's).")
   var kubeconfig: String?
 
   func run() async throws {
     let (subject, name) = try target()
     guard from == nil || subject == .service else { throw UsageFailure("--from applies only to service/NAME") }
-    guard let path = kubeconfig ?? getenv("KUBECONFIG").map({ String(cString: $0) }), !path.isEmpty
-    else { throw UsageFailure("no kubeconfig: give --kubeconfig or set KUBECONFIG") }
-    let client: APIClient
+    let found: Kubeconfig = try .find(kubeconfig, dataDir: nil, prefersHome: true)
     do {
-      client = try APIClient(Kubeconfig(path: path), userAgent: "martlet-explain")
-    } catch {
-      throw StartFailure(cause: error)
-    }
-    do {
-      guard let subject else { return print(try await explain(name, client)) }
+      let client: APIClient = try APIClient(found, userAgent: "martlet-explain")
+      client.followServedVersion()
+      let namespace: String = await namespace(of: subject, name, context: found.namespace, client)
+      guard let subject else {
+        let pod: PodView = PodView(try await client.get(.pods, namespace: namespace, name: name))
+        if let trouble = await Self.trouble(of: pod, client) { Self.show(trouble + "\n") }
+        return Self.show(try await placement(of: pod, client))
+      }
       let trace = try await Trace.follow(subject, name, in: namespace, from: from ?? "", now: .wallClock()) {
         try await Self.read($0, client)
       }
-      print(trace.text)
+      Self.show(trace.text)
     } catch let error as StatusError {
       throw StartFailure("Error from server (\(error.reason)): \(error.message)").caused(by: error)
     } catch {
       throw StartFailure(cause: error)
     }
+  }
+
+  /// Names, messages and logs are users' text, which must not control the terminal.
+  private static func show(_ text: String) {
+    for line in text.split(omittingEmptySubsequences: false, whereSeparator: { $0 == "\n" || $0 == "\r\n" }) {
+      print(LogLines.escaped(String(line)))
+    }
+  }
+
+  /// Earlier releases ignored the context's namespace, so an object that exists only in `default` is still found.
+  private func namespace(of subject: Trace.Subject?, _ name: String, context: String?, _ client: APIClient) async
+    -> String
+  {
+    guard namespace == nil, let context, context != "default" else { return namespace ?? "default" }
+    let ingresses: ResourceType = ResourceType(
+      GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "Ingress"), plural: "ingresses",
+      isNamespaced: true)
+    let type: ResourceType = subject == nil ? .pods : subject == .service ? .services : ingresses
+    for candidate in [context, "default"] where (try? await client.find(type, namespace: candidate, name: name)) != nil
+    {
+      return candidate
+    }
+    return context
+  }
+
+  /// Nil for a pod without trouble, and for one whose placement says it all.
+  private static func trouble(of pod: PodView, _ client: APIClient) async -> String? {
+    guard !pod.nodeName.isEmpty else { return nil }
+    let selector: String = "involvedObject.uid=\(pod.uid)"
+    let events: [Value] =
+      (try? await client.list(.events, namespace: pod.namespace, fieldSelector: selector))?["items"].elements ?? []
+    let cause: PodCause = PodCause(pod, events: events)
+    guard var text = cause.text else { return nil }
+    if !events.isEmpty { text += "\n\nNewest events:" }
+    for event in Events.newestFirst(events).prefix(5) {
+      let age: String = humanDuration(Timestamp.wallClock().since(Events.time(of: event)))
+      text += "\n  \(age) ago, \(event["reason"].string ?? ""): \(event["message"].string ?? "")"
+    }
+    guard let container = cause.container else { return text }
+    let path: String =
+      "/api/v1/namespaces/\(pod.namespace)/pods/\(pod.name)/log?container=\(container)&previous=\(cause.isPreviousRun)"
+    guard let log = try? await client.text(path + "&tailLines=10&limitBytes=8192"), log.status == 200 else {
+      return text + "\n\nThe log of \(container) can't be read."
+    }
+    let lines: [Substring] = log.text.split(whereSeparator: \.isNewline)
+    return text + "\n\nLast log lines of \(container):" + (lines.isEmpty ? " none" : lines.map { "\n  \($0)" }.joined())
   }
 
   /// The subject is nil for a pod.
@@ -85,9 +132,7 @@ struct ExplainCommand: AsyncParsableCommand {
     }
   }
 
-  private func explain(_ name: String, _ client: APIClient) async throws -> String {
-    client.followServedVersion()
-    let wanted = PodView(try await client.get(.pods, namespace: namespace, name: name))
+  private func placement(of wanted: PodView, _ client: APIClient) async throws -> String {
     func all(_ type: ResourceType, in namespace: String? = nil) async throws -> [Value] {
       try await client.list(type, namespace: namespace)["items"].elements
     }
@@ -102,7 +147,7 @@ struct ExplainCommand: AsyncParsableCommand {
     }
     let explanation = try await Explanation(
       anew: wanted, nodes: all(.nodes), pods: all(.pods), namespaces: all(.namespaces),
-      budgets: all(.disruptionBudgets), claims: all(.volumeClaims, in: namespace), volumes: all(.volumes),
+      budgets: all(.disruptionBudgets), claims: all(.volumeClaims, in: wanted.namespace), volumes: all(.volumes),
       classes: all(.storageClasses), catalog: StorageCatalog(storage), devices: devices)
     var text = explanation.text + note
     if !wanted.nodeName.isEmpty { text += "\nThe pod is on \(wanted.nodeName)." }

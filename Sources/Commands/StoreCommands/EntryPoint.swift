@@ -8,6 +8,7 @@ import Linux
 import Logging
 import Primitives
 import StoreMember
+import TLSTrust
 import TransportSecurity
 
 /// What `martlet` and `martlet-store` share: reading the arguments, running a command, and reporting its failure.
@@ -20,7 +21,7 @@ public enum EntryPoint {
   ///
   /// Runs on the main thread, so that the allocator is set up before a second thread exists.
   @MainActor public static func run(
-    _ root: any ParsableCommand.Type, normalise: @Sendable ([String]) -> [String] = { $0 }
+    _ root: any ParsableCommand.Type, normalise: @Sendable ([String]) throws -> [String] = { $0 }
   ) async {
     // A peer that went away must be an error of that connection, never a signal to the process.
     signal(SIGPIPE, SIG_IGN)
@@ -57,15 +58,17 @@ public enum EntryPoint {
     } catch {
       let code = root.exitCode(for: error)
       guard code != .success else { root.exit(withError: error) }
-      let message = root.message(for: error)
       // `ctl` reports errors with etcdctl's wording and on the same output stream.
       let isCtl = given.first == "ctl"
+      let isUsage: Bool = code == .validationFailure && !isCtl
+      let message: String =
+        (isUsage ? CommandSuggestion.message(for: given, of: root) : nil) ?? root.message(for: error)
       if isCtl, !message.isEmpty {
         CtlOutput.complain("Error: \(GoText.flagError(message))")
       } else if !message.isEmpty {
         complain(message)
       }
-      exit((code == .validationFailure && !isCtl ? ExitStatus.usage : .failure).rawValue)
+      exit((isUsage ? ExitStatus.usage : .failure).rawValue)
     }
   }
 
@@ -93,7 +96,7 @@ public enum EntryPoint {
   }
 
   private static func complain(_ message: String) {
-    let line = TLSFailure.plain(message).split(separator: "\n").joined(separator: " ")
+    let line = ConnectionFailureText.plain(message).split(separator: "\n").joined(separator: " ")
     guard LogFormat.current == .text else {
       return Logger(label: "martlet", factory: LogLines.standardError.handler)
         .critical("exiting", metadata: ["error": "\(line)"])

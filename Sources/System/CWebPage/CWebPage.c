@@ -96,6 +96,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   FILE_NAMED("views.css")
 #embed "../../Orchestrator/ControlPlane/WebPage/views.css"
   END
+  FILE_NAMED("views/cause.js")
+#embed "../../Orchestrator/ControlPlane/WebPage/views/cause.js"
+  END
   FILE_NAMED("views/create.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/views/create.js"
   END

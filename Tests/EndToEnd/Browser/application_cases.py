@@ -1,10 +1,13 @@
 """A user creates an application in the page, inspects it, and finds out why it can't be reached. The cases run in order."""
 
 import json
+import os
 import pathlib
+import re
 import subprocess
 
 from chromium import eventually
+from page_cluster import container
 
 CORE = "/api/v1/namespaces/blog"
 POSTS = "/apis/blog.test/v1/namespaces/blog/posts"
@@ -241,6 +244,47 @@ def summarizes_every_common_kind(cluster, page):
     cluster.call("DELETE", "/apis/policy/v1/namespaces/blog/poddisruptionbudgets/site")
 
 
+def says_which_application_fails_and_why(cluster, page):
+    def martlet(*arguments):
+        # Neither file of the list is complete by itself.
+        (cluster.folder / "first").write_text("current-context: sick\ncontexts: [{name: sick, context: %s}]" % json.dumps(context))
+        environment = os.environ | {"KUBECONFIG": f"{cluster.folder}/first:/missing:{cluster.data}/kubeconfig"}
+        return subprocess.run([cluster.martlet, *arguments], capture_output=True, text=True, env=environment)
+
+    names = re.search(r"cluster: (\S+)\s+user: (\S+)", (cluster.data / "kubeconfig").read_text())
+    context = {"cluster": names[1], "user": names[2], "namespace": "sick"}
+    cluster.namespace("sick")
+    assert martlet("status", "-n", "sick").stdout.count("all are ready") == 1
+    probe = {"exec": {"command": ["false"]}, "periodSeconds": 1, "failureThreshold": 1}
+    hung = container("hung", r"printf 'last \033[31mwords\n'; sleep 1000") | {"livenessProbe": probe}
+    for name, spec in {
+        "hung": {"containers": [hung]},
+        "account": {"containers": [container("a", "sleep 1000")], "serviceAccountName": "absent"},
+        "config": {"containers": [container("a", "sleep 1000") | {"volumeMounts": [{"name": "c", "mountPath": "/c"}]}],
+                   "volumes": [{"name": "c", "configMap": {"name": "absent"}}]},
+    }.items():
+        template = {"metadata": {"labels": {"app": name}}, "spec": spec | {"terminationGracePeriodSeconds": 1}}
+        cluster.call("POST", "/apis/apps/v1/namespaces/sick/deployments", {
+            "metadata": {"name": name}, "spec": {"selector": {"matchLabels": {"app": name}}, "template": template}})
+    causes = ['serviceaccount "absent" not found', 'configmap "absent" not found', "failed its liveness probe"]
+    eventually("status names the causes", lambda: all(cause in martlet("status", "-n", "sick").stdout for cause in causes))
+    status = martlet("status", "-n", "sick", "-o", "json")
+    assert status.returncode == 1 and json.loads(status.stdout)["verdict"] == "failing", status
+    page.go("#/")
+    page.see("applications are failing", *causes[:2], within="main")
+    page.picture("overview-failing")
+    page.go("#/pods?namespace=sick&trouble=1&name=config")
+    page.see("ContainerCreating", within="main")
+    page.lose("hung-", within="main")
+    page.picture("pods-with-trouble")
+    pod = cluster.call("GET", "/api/v1/namespaces/sick/pods?labelSelector=app=hung")["items"][0]["metadata"]["name"]
+    page.go(f"#/object/core/Pod/sick/{pod}")
+    page.see(causes[2], "Newest events", "last words", within="main")
+    page.picture("pod-with-trouble")
+    eventually("explain has the log, escaped", lambda: r"last \u{1B}[31mwords" in martlet("explain", pod).stdout)
+    cluster.call("DELETE", "/api/v1/namespaces/sick")
+
+
 CASES = [
     creates_from_yaml,
     runs_a_cron_job_now,
@@ -251,4 +295,5 @@ CASES = [
     names_the_policy_that_drops,
     traces_only_what_the_caller_may_read,
     summarizes_every_common_kind,
+    says_which_application_fails_and_why,
 ]

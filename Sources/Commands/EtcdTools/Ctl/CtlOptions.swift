@@ -226,7 +226,7 @@ public struct CtlSecurity {
     }
     var settings = MessageClient.Settings(endpoints: endpoints)
     settings.tls = HTTP2Transport.TLS(
-      roots: trusted.map(TrustedAuthorities.rooted(pem:)) ?? "", certificate: shown, key: shownKey)
+      roots: trusted ?? "", certificate: shown, key: shownKey)
     settings.tls.verifiesServer = !skipsVerification
     return settings
   }

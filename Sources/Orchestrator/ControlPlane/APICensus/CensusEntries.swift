@@ -1,3 +1,4 @@
+import ClusterHealth
 import KubeAPI
 
 /// What the census keeps of one object. Pure.
@@ -21,15 +22,7 @@ struct Room: Sendable {
 }
 
 struct PodEntry: CensusEntry {
-  /// `states.js` derives the same states for the pods that the page reads itself.
-  enum State: Int, CaseIterable {
-    case running, waiting, failing, finished
-  }
-
-  /// Why containers wait on an ordinary start.
-  private static let startReasons: Set<String> = ["", "ContainerCreating", "PodInitializing"]
-
-  let state: State
+  let health: PodHealth
   let node: String
   /// The pod's resource requests; zero if the pod has finished.
   let requests: Room
@@ -39,23 +32,11 @@ struct PodEntry: CensusEntry {
     node = pod.nodeName
     let amounts = pod.requests
     requests = pod.isFinished ? Room() : Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: 1)
-    let containers = object["status"]["initContainerStatuses"].elements + object["status"]["containerStatuses"].elements
-    let isStuck =
-      pod.condition("PodScheduled")?["reason"] == "Unschedulable"
-      || containers.contains { container in
-        let state = container["state"]
-        return !Self.startReasons.contains(state["waiting"]["reason"].string ?? "")
-          || (state["terminated"]["exitCode"].integer ?? 0) != 0
-      }
-    if pod.isFinished {
-      state = pod.phase == .succeeded ? .finished : .failing
-    } else if pod.isBeingDeleted {
-      state = .waiting
-    } else {
-      state = isStuck ? .failing : pod.isReady ? .running : .waiting
-    }
+    health = PodHealth(pod)
   }
 }
+
+extension Workload: CensusEntry {}
 
 struct NodeEntry: CensusEntry {
   /// The status of the condition Ready; empty where the node has none.

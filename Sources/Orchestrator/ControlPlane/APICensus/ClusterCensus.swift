@@ -1,10 +1,12 @@
+import ClusterHealth
 import HostEnvironment
 import KubeAPI
 import KubeKinds
 import KubeSchema
 import RequestHandlers
 
-/// Counts pods and nodes for the page, so that no browser has to fetch 50,000 objects to show ten numbers.
+/// Counts pods, workloads and nodes for the page and for `martlet status`, so that no browser has to fetch 50,000
+/// objects to show ten numbers.
 ///
 /// The first query parses every object. Later queries compare the cache with the kept entries, and parse only the
 /// changed objects. A minute after the last query all entries are dropped, so an unused UI costs neither CPU nor
@@ -45,6 +47,8 @@ package actor ClusterCensus {
   private let cache: WatchCache
   private var pods: Entries<PodEntry> = []
   private var nodes: Entries<NodeEntry> = []
+  /// By `Workload.resources`.
+  private var workloads: [String: Entries<Workload>] = [:]
   /// The update in progress, shared by all concurrent queries.
   private var update: Task<Void, Never>?
   private var dropping: Task<Void, any Error>?
@@ -52,19 +56,20 @@ package actor ClusterCensus {
   package init(cache: WatchCache) { self.cache = cache }
 
   /// - Parameter namespace: empty for all.
-  package func pods(in namespace: String) async -> Value {
+  package func pods(in namespace: String, at now: Timestamp) async -> Value {
     await refresh()
-    let none = PodEntry.State.allCases.map { _ in 0 }
+    let none = PodHealth.State.allCases.map { _ in 0 }
     var total = none
     var spaces: [(name: String, counts: [Int])] = []
     var failing: [Value] = []
     for (object, pod) in pods where namespace.isEmpty || object.namespace == namespace {
       if spaces.last?.name != object.namespace { spaces.append((object.namespace, none)) }
-      spaces[spaces.count - 1].counts[pod.state.rawValue] += 1
-      total[pod.state.rawValue] += 1
-      if pod.state == .failing, failing.count < Limits.failingPods { failing.append(object.valueWithoutManagers) }
+      let state: PodHealth.State = pod.health.state(at: now)
+      spaces[spaces.count - 1].counts[state.rawValue] += 1
+      total[state.rawValue] += 1
+      if state == .failing, failing.count < Limits.failingPods { failing.append(object.valueWithoutManagers) }
     }
-    func weight(_ counts: [Int]) -> (Int, Int) { (counts[PodEntry.State.failing.rawValue], counts.reduce(0, +)) }
+    func weight(_ counts: [Int]) -> (Int, Int) { (counts[PodHealth.State.failing.rawValue], counts.reduce(0, +)) }
     func value(_ counts: [Int]) -> Value {
       [
         "running": Value(counts[0]), "waiting": Value(counts[1]), "failing": Value(counts[2]),
@@ -76,6 +81,23 @@ package actor ClusterCensus {
       "counts": value(total), "failing": .array(failing), "namespaceCount": Value(spaces.count),
       "namespaces": .array(first.map { ["name": Value($0.name), "counts": value($0.counts)] }),
     ]
+  }
+
+  /// - Parameters:
+  ///   - namespace: empty for all.
+  ///   - resources: those of `Workload.resources` that the user may list.
+  package func troubles(in namespace: String, of resources: [String], at now: Timestamp) async -> [Trouble] {
+    await refresh()
+    func inScope<Entry>(_ entries: Entries<Entry>) -> [Entry] {
+      entries.compactMap { namespace.isEmpty || $0.object.namespace == namespace ? $0.entry : nil }
+    }
+    return Trouble.find(
+      workloads: resources.flatMap { inScope(workloads[$0] ?? []) }, pods: inScope(pods).map(\.health), now: now)
+  }
+
+  package func nodeStates() async -> [(name: String, ready: String, isCordoned: Bool, pressures: [String])] {
+    await refresh()
+    return nodes.map { ($0.name, $1.ready, $1.isCordoned, $1.pressures) }
   }
 
   package func nodes(_ query: NodeQuery) async -> Value {
@@ -123,7 +145,8 @@ package actor ClusterCensus {
       update
       ?? Task {
         pods = await renewed(pods, "/registry/pods/")
-        nodes = await renewed(nodes, nodePrefix)
+        nodes = await renewed(nodes, Self.prefix(of: "nodes"))
+        for name in Workload.resources { workloads[name] = await renewed(workloads[name] ?? [], Self.prefix(of: name)) }
         update = nil
       }
     update = running
@@ -132,12 +155,12 @@ package actor ClusterCensus {
     dropping = Task {
       try await Task.pause(for: Limits.idle)
       try Task.checkCancellation()
-      (pods, nodes) = ([], [])
+      (pods, nodes, workloads) = ([], [], [:])
     }
   }
 
-  private var nodePrefix: String {
-    Scheme.builtIn.resource(GroupResource(group: "", resource: "nodes"))?.storageKeyPrefix() ?? ""
+  private static func prefix(of name: String) -> String {
+    Scheme.builtIn.resource(GroupResource(qualified: name))?.storageKeyPrefix() ?? ""
   }
 
   private func renewed<Entry: CensusEntry>(_ old: Entries<Entry>, _ prefix: String) async -> Entries<Entry> {
@@ -157,6 +180,14 @@ package actor ClusterCensus {
       if parsed % Limits.objectsPerTurn == 0 { await Task.yield() }
     }
     return entries
+  }
+}
+
+extension GroupResource {
+  /// Reads `PLURAL` or `PLURAL.GROUP`.
+  package init(qualified name: String) {
+    let plural: Substring = name.prefix { $0 != "." }
+    self.init(group: String(name.dropFirst(plural.count + 1)), resource: String(plural))
   }
 }
 

@@ -1,10 +1,13 @@
 // How things are, in plain words. A state is `{ tone, word, why }`; each tone has a shape and a colour:
-// good, busy, bad, warn, done, off. `PodEntry` on the server counts pods by the same rules.
+// good, busy, bad, warn, done, off. `PodHealth` on the server counts pods by the same rules.
 
 import { age, count, quantity, resourceAmount, short } from './format.js';
 import {
   Claim, CronJob, DaemonSet, Deployment, Job, knownKind, Node, Pod, ReplicaSet, StatefulSet, Volume,
 } from './kinds.js';
+
+/** How long a pod may be not ready before it counts as failing, in milliseconds. */
+const GRACE = 120000;
 
 const state = (tone, word, why = '') => ({ tone, word, why: short(why) });
 
@@ -89,7 +92,21 @@ export function podState(pod) {
   if (conditionOf(pod, 'Ready')?.status === 'True') return state('good', 'Running');
   if (pod.spec.schedulingGates?.length) return state('busy', 'Gated', 'It has scheduling gates.');
   if (!pod.spec.nodeName) return state('busy', 'Waiting', 'It has no node yet.');
+  const since = conditionOf(pod, 'Ready')?.lastTransitionTime ?? pod.metadata.creationTimestamp;
+  const hasCompleted = pod.spec.restartPolicy !== 'Always'
+    && pod.status?.containerStatuses?.some((each) => each.state?.terminated);
+  if (!hasCompleted && Date.now() - new Date(since) > GRACE) {
+    return state('bad', phase === 'Running' ? 'Not ready' : 'Stuck');
+  }
   return state('busy', phase === 'Running' ? 'Not ready' : 'Starting');
+}
+
+/** The tone of a row in kubectl's table of pods, from its cells Ready and Status. */
+export function podRowTone(ready, status) {
+  if (['Completed', 'Succeeded'].includes(status)) return 'done';
+  if (['Running', 'NotReady'].includes(status)) return /^(\d+)\/\1$/.test(ready) ? 'good' : 'warn';
+  return /^(Pending|ContainerCreating|PodInitializing|Terminating|SchedulingGated|Init:\d+\/\d+)$/.test(status)
+    ? 'busy' : 'bad';
 }
 
 /** `{ ready, wanted }` pods of a Deployment, ReplicaSet, StatefulSet or DaemonSet. */

@@ -107,6 +107,8 @@ public final class KubeAPIServer: Sendable {
     public var makesStandardObjects = true
     /// Adds to `/metrics` what the machine's other parts report.
     public var addMetrics: @Sendable (inout PrometheusText) -> Void = { _ in }
+    /// The state of the machine's scheduled backups, as `Verdict` takes it.
+    public var backups: @Sendable () -> Value = { .null }
 
     /// What the audit log records, and where.
     public struct Audit: Sendable {
@@ -242,7 +244,9 @@ public final class KubeAPIServer: Sendable {
         scheme: scheme, serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
         others: { [aggregation] in aggregation.extensions.keys.sorted { $0.apiVersion < $1.apiVersion } }),
       aggregation: aggregation,
-      pages: PageEndpoints(sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes),
+      pages: PageEndpoints(
+        sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes,
+        backups: configuration.backups),
       clusterVersion: VersionEndpoint(
         keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
         own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]))

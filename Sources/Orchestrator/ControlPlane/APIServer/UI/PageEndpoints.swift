@@ -4,6 +4,7 @@ import HTTP1Client
 import HTTPServer
 import HostEnvironment
 import KubeAPI
+import KubeClient
 import KubeSchema
 import KubeYAML
 import Primitives
@@ -20,6 +21,8 @@ import X509
 /// | `links` (POST) | the secret of a one-time link with the caller's rights | a certificate or a token |
 /// | `session` | who the caller is | |
 /// | `documents` (POST) | the YAML documents of the body as JSON: the page has no parser | |
+/// | `data/status?namespace=` | the `Verdict` | `list` on pods; each further part its own |
+/// | `data/cause?namespace=&name=` | why a pod has trouble | `get` on the pod; `list` on events for details |
 /// | `data/store` | the store's members | `get` on `/metrics` |
 /// | `data/pods?namespace=` | pods counted by state, and some that have trouble | `list` on pods |
 /// | `data/nodes?offset=&limit=&name=&exact=&trouble=&sort=` | nodes, sums | `list` on nodes; on pods for requests |
@@ -42,17 +45,20 @@ struct PageEndpoints: Sendable {
   ]
 
   private let sessions: WebSessions
-  private let reader: ObjectReader
+  let reader: ObjectReader
   private let authorizer: any Authorizer
-  private let store: StoreSurvey
+  let store: StoreSurvey
   private let nodes: NodeConnector
-  private let census: ClusterCensus
+  let census: ClusterCensus
+  /// The state of this machine's backups, for the verdict.
+  let backups: @Sendable () -> Value
   private let explainer = PlacementExplainer()
 
   init(
-    sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector
+    sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector,
+    backups: @escaping @Sendable () -> Value
   ) {
-    self.nodes = nodes
+    (self.nodes, self.backups) = (nodes, backups)
     self.sessions = sessions
     self.authorizer = authorizer
     self.store = store
@@ -82,7 +88,9 @@ struct PageEndpoints: Sendable {
       return .json(await store.members())
     case "data/pods":
       _ = try await list("pods", in: namespace, by: user)
-      return .json(await census.pods(in: namespace))
+      return .json(await census.pods(in: namespace, at: .now))
+    case "data/status": return .json(try await verdict(in: namespace, for: user))
+    case "data/cause": return .json(try await cause(of: text("name"), in: namespace, for: user))
     case "data/nodes":
       _ = try await list("nodes", by: user)
       let query = ClusterCensus.NodeQuery(
@@ -157,7 +165,7 @@ struct PageEndpoints: Sendable {
     return ["findings": .array(findings)]
   }
 
-  private func refusal(of request: RequestInfo, by user: UserInfo) async -> String? {
+  func refusal(of request: RequestInfo, by user: UserInfo) async -> String? {
     await authorizer.finalRefusal(of: request, by: user)
   }
 
@@ -167,11 +175,10 @@ struct PageEndpoints: Sendable {
   ///   - name: `PLURAL.GROUP`.
   ///   - namespace: empty for all.
   /// - Throws: 403 for a user who may not list them.
-  private func list(
+  func list(
     _ name: String, in namespace: String = "", by user: UserInfo
   ) async throws(StatusError) -> (objects: ArraySlice<StoredObject>, revision: Revision, resource: ResourceDefinition) {
-    let parts = name.split(separator: ".", maxSplits: 1).map(String.init)
-    let named = GroupResource(group: parts.count > 1 ? parts[1] : "", resource: parts[0])
+    let named: GroupResource = GroupResource(qualified: name)
     guard let resource = reader.scheme().resource(named) else { throw .unknownPath }
     let scope = resource.isNamespaced ? namespace : ""
     let attributes: Value = [

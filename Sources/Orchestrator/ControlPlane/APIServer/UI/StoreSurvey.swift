@@ -1,3 +1,4 @@
+import ClusterHealth
 import EtcdTransport
 import EtcdWire
 import Foundation
@@ -94,7 +95,10 @@ actor StoreSurvey {
       if let latency = report.latency { value["latency"] = .double(latency / .milliseconds(1)) }
       return value
     }
-    return ["members": .array(members), "time": .double(Timestamp.now.date.timeIntervalSince1970 * 1_000)]
+    return [
+      "members": .array(members), "problems": Value(Verdict.problems(ofStore: members)),
+      "time": .double(Timestamp.now.date.timeIntervalSince1970 * 1_000),
+    ]
   }
 
   private func reports(of endpoints: [StoreClient.Endpoint]) async -> [Report] {

@@ -6,6 +6,7 @@ import { objectPath, selectorText, Service } from '../kinds.js';
 import { poll } from '../live.js';
 import { may } from '../rights.js';
 import { containersOf, replicasOf } from '../states.js';
+import { troubleCards } from '../views/cause.js';
 import { shortageNote } from '../views/explain.js';
 import { containerRows } from '../views/tree.js';
 import { card, facts, link, pips } from '../widgets.js';
@@ -85,7 +86,7 @@ function pod(object) {
   const metrics = status.phase === 'Running' && may('get', PodMetrics, { namespace })
     && poll(objectPath(PodMetrics, metadata), {}, 5000).value;
   return {
-    lead: [shortageNote(object), card('Containers', h('ul.tree', null, containerRows(object)))],
+    lead: [shortageNote(object), card('Containers', h('ul.tree', null, containerRows(object))), troubleCards(object)],
     facts: [
       ['Node', refer('Node', spec.nodeName)], ['Address', status.podIPs?.map(({ ip }) => ip).join(', ')],
       ['Services', services(metadata.labels, namespace)],

@@ -32,15 +32,18 @@ export function eventList(events, { namesObjects = true } = {}) {
   }));
 }
 
-export function objectEvents({ object: { metadata, kind } }) {
+/** The newest events of an object, at most `limit`. */
+export function eventsOf({ metadata, kind }, limit) {
   // Nodes' events name them by their name, not by their uid.
   const fieldSelector = kind === 'Node'
     ? `involvedObject.kind=Node,involvedObject.name=${metadata.name}` : `involvedObject.uid=${metadata.uid}`;
   const newestFirst = (a, b) => new Date(timeOf(b)) - new Date(timeOf(a))
     || b.metadata.resourceVersion - a.metadata.resourceVersion;
-  return h('section.card', null, loaded(watchKind(Event, metadata.namespace, { fieldSelector, limit: 300 }),
-    ({ items }) => eventList(items.toSorted(newestFirst), { namesObjects: false })));
+  return loaded(watchKind(Event, metadata.namespace, { fieldSelector, limit: 300 }),
+    ({ items }) => eventList(items.toSorted(newestFirst).slice(0, limit), { namesObjects: false }));
 }
+
+export const objectEvents = ({ object }) => h('section.card', null, eventsOf(object));
 
 export function eventsView(_, query) {
   const namespace = query.namespace ?? widestScope(Event);

@@ -24,7 +24,7 @@ const FLUSH = 150;
 /** And more for each line that was added: a flood is drawn seldom. */
 const PAUSE_PER_LINE = 0.5;
 /** Colours and other escape sequences, and the control characters that would be invisible. */
-const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f]/g;
+export const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f]/g;
 
 /** The container that the address names, or the pod's default one, and the menu of all. */
 export function containerChoice(pod, query) {

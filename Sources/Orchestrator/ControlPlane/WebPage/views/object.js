@@ -11,6 +11,7 @@ import { may } from '../rights.js';
 import { address, objectAddress } from '../routes.js';
 import { REPLICATED, stateOf } from '../states.js';
 import { badge, button, heading, loaded, note } from '../widgets.js';
+import { causeOf } from './cause.js';
 import { doctorTab } from './doctor.js';
 import { yamlTab } from './editor.js';
 import { objectEvents } from './events.js';
@@ -82,11 +83,13 @@ export function objectView([group = '', kindName = '', space = '-', name = '', t
   const source = kind ? follow(kind, { namespace, name }) : { value: kinds.value && null, error: kinds.error };
   const object = source.value;
   const state = object && stateOf(object);
+  // The page's own words for a pod without a node have the amounts that it needs.
+  const cause = object && knownKind(object) === Pod && object.spec.nodeName && causeOf(object)?.cause;
   return [
     h('nav.crumbs', { 'aria-label': 'Breadcrumb' },
       namespace && [h('a', { href: address(['workloads', namespace]) }, namespace), ' / '],
       h('a', { href: address([sectionOf(group, kindName), group, kindName], { namespace }) }, kindName)),
-    heading(short(name, 260), state && h('span.verdict', null, badge(state), state.why),
+    heading(short(name, 260), state && h('span.verdict', null, badge(state), cause ? short(cause, 500) : state.why),
       object && actions(kind, object)),
     loaded(source, () => (object ? body(kind, object, tab, query)
       : note('info', `There is no such ${kindName}. If it was deleted and is recreated, it appears here.`))),

@@ -1,29 +1,23 @@
 // The cluster at a glance. Somebody who may not see all of it sees their namespace.
 
 import { h } from '../dom.js';
-import { amount, bytes, CORES, count, number } from '../format.js';
+import { amount, bytes, CORES, count, number, short } from '../format.js';
 import { Deployment, Event, Node, Pod, watchKind } from '../kinds.js';
 import { poll } from '../live.js';
 import { widestScope } from '../namespaces.js';
 import { may, maySeeStore } from '../rights.js';
 import { address } from '../routes.js';
-import { podState, replicasOf, stateOf } from '../states.js';
+import { replicasOf, stateOf } from '../states.js';
 import { badge, card, empty, heading, link, loaded, meter, pips, podBar, podTotal, table, tile } from '../widgets.js';
 import { eventList, newestEvents } from './events.js';
 import { nodeTable } from './nodes.js';
-import { storeSurvey, storeTroubles, writesTile } from './store.js';
+import { storeSurvey, writesTile } from './store.js';
 
 const ROWS = 6;
 
-function verdict(pods, nodes, store) {
-  const down = nodes ? nodes.total - nodes.ready : 0;
-  const troubles = [
-    ...(store ? storeTroubles(store) : []),
-    down > 0 && `${count(down, 'node is', 'nodes are')} not ready`,
-    pods?.counts.failing > 0 && `${count(pods.counts.failing, 'pod is', 'pods are')} failing`,
-  ].filter(Boolean);
-  if (troubles.length) return troubles.map((word) => badge({ tone: 'warn', word }));
-  return pods && badge({ tone: 'good', word: 'Nothing is failing' });
+function verdict({ verdict: level, headlines }) {
+  const tone = { healthy: 'good', starting: 'busy' }[level] ?? 'warn';
+  return headlines.map((word) => badge({ tone, word }));
 }
 
 function applications({ items }) {
@@ -34,12 +28,14 @@ function applications({ items }) {
   })));
 }
 
-function failing({ failing: pods, counts }) {
-  return h('ul.feed', null, pods.map((pod) => {
-    const state = podState(pod);
-    return h('li', { key: pod.metadata.uid },
-      h('p', null, badge(state), link(pod), h('small', null, pod.metadata.namespace)), h('p.why', null, state.why));
-  }), counts.failing > pods.length && h('li.why', null, `And ${number(counts.failing - pods.length)} more.`));
+function troubles({ items, failing, starting }) {
+  const more = failing + starting - items.length;
+  return h('ul.feed', null, items.map((each) => h('li', { key: `${each.kind} ${each.namespace}/${each.name}` },
+    h('p', null, badge({ tone: each.failing ? 'bad' : 'busy', word: each.summary }), link(each),
+      h('small', null, `${each.kind} in ${each.namespace}`)),
+    h('p.why', null, short(each.cause ?? '', 500), ' ', each.pod && each.kind !== 'Pod'
+      && link({ apiVersion: 'v1', kind: 'Pod', namespace: each.namespace, name: each.pod }, 'Show the pod')))),
+  more > 0 && h('li.why', null, `And ${number(more)} more.`));
 }
 
 function namespaces({ namespaces: first }) {
@@ -52,12 +48,13 @@ export function overview() {
   const [podScope, deploymentScope, eventScope] = [Pod, Deployment, Event].map(widestScope);
   if ([podScope, deploymentScope, eventScope].includes(undefined)) return [heading('Overview'), loaded({})];
   const pods = poll('/data/pods', { namespace: podScope });
+  const status = poll('/data/status', { namespace: podScope });
   const nodes = may('list', Node) && poll('/data/nodes', { limit: ROWS });
   const store = maySeeStore() && storeSurvey();
   const [census, room] = [pods.value, nodes?.value];
   const capacity = (name, unit) => meter({ requested: room.requested?.[name], total: room.allocatable[name] }, unit);
   return [
-    heading('Overview', h('span.verdict', null, verdict(census, room, store?.value),
+    heading('Overview', h('span.verdict', null, status.value && !status.error && verdict(status.value),
       census && podScope && `in the namespace ${podScope}`)),
     h('div.tiles', null,
       census && tile('Pods', number(podTotal(census.counts)), podBar(census.counts)),
@@ -68,10 +65,10 @@ export function overview() {
       ],
       store?.value && writesTile('Store', store.value,
         store.value.leader ? [h('b', null, store.value.leader.name), ' leads'] : 'No leader')),
-    pods.error && loaded({ error: pods.error }),
+    (pods.error ?? status.error) && loaded({ error: pods.error ?? status.error }),
     h('div.columns', null,
       h('div', null,
-        census?.failing.length > 0 && card('Needs attention', failing(census)),
+        status.value?.applications.items.length > 0 && card('Needs attention', troubles(status.value.applications)),
         card('Applications', loaded(watchKind(Deployment, deploymentScope, { limit: ROWS }), applications),
           ['All workloads', '#/workloads']),
         nodes && card('Nodes', loaded(nodes, ({ items }) => nodeTable(items, { isBrief: true })),

@@ -9,10 +9,11 @@ import { homeNamespace, namespacePicker, widestScope } from '../namespaces.js';
 import { listable, may } from '../rights.js';
 import { address, setQuery } from '../routes.js';
 import { sorted } from '../sorting.js';
-import { button, choice, empty, filter, heading, link, loaded, note, table } from '../widgets.js';
+import { podRowTone } from '../states.js';
+import { badge, button, checkbox, choice, empty, filter, heading, link, loaded, note, table } from '../widgets.js';
 
 const PAGE = 50;
-/** The API lists by name only, so another order needs all rows in the browser. */
+/** The API lists by name only, so another order or a filter needs all rows in the browser. */
 const SORTED = 2000;
 const accept = 'application/json;as=Table;g=meta.k8s.io;v=v1';
 
@@ -34,21 +35,33 @@ export function sectionOf(group, kind) {
   return SECTIONS.find(({ tabs }) => tabs.some(([id]) => id === `${group}/${kind}`))?.name ?? 'resources';
 }
 
-/** A page of the table: `{ columnDefinitions, rows, next, isCut }`. A sorted table's tokens are page numbers. */
-function tablePage(path, labelSelector, sort, token) {
-  const query = sort ? { limit: SORTED, labelSelector } : { limit: PAGE, labelSelector, continue: token };
-  const { value, error } = repeat(['table', path, query], sort ? 10000 : 3000,
+/** The tone of a row in a table of pods. */
+function toneOf({ cells }, columnDefinitions) {
+  const cell = (name) => cells[columnDefinitions.findIndex((column) => column.name === name)];
+  return podRowTone(cell('Ready'), cell('Status'));
+}
+
+/**
+ * A page of the table: `{ columnDefinitions, rows, next, isCut }`. The tokens of a sorted or filtered table are page
+ * numbers.
+ */
+function tablePage(path, { labels: labelSelector, sort, name: part, trouble }, token) {
+  const isWhole = Boolean(sort || part || trouble);
+  const query = isWhole ? { limit: SORTED, labelSelector } : { limit: PAGE, labelSelector, continue: token };
+  const { value, error } = repeat(['table', path, query], isWhole ? 10000 : 3000,
     (signal) => call(path, { query, accept, signal }));
   // The heads stay, and keep the focus, while another order loads.
   const last = keep(['shown', path, labelSelector], () => ({}));
   if (!value) return { value: error ? undefined : last.page && { ...last.page, next: null }, error };
   last.page = { ...value, next: value.metadata.continue };
-  if (sort) {
+  if (isWhole) {
     const cellOf = ({ cells, object: { metadata } }, column) => (column === 'Namespace' ? metadata.namespace
       : column === 'Age' ? -new Date(metadata.creationTimestamp)
         : cells[value.columnDefinitions.findIndex(({ name }) => name === column)]
           ?? (column === 'Name' && metadata.name));
-    const [rows, end] = [sorted(value.rows ?? [], sort, cellOf), (token ?? 1) * PAGE];
+    const matches = (value.rows ?? []).filter((row) => row.object.metadata.name.includes(part?.toLowerCase() ?? '')
+      && (!trouble || !['good', 'done'].includes(toneOf(row, value.columnDefinitions))));
+    const [rows, end] = [sort ? sorted(matches, sort, cellOf) : matches, (token ?? 1) * PAGE];
     Object.assign(last.page,
       { rows: rows.slice(end - PAGE, end), next: end < rows.length && (token ?? 1) + 1,
         isCut: value.metadata.continue });
@@ -56,19 +69,23 @@ function tablePage(path, labelSelector, sort, token) {
   return { value: last.page, error };
 }
 
-function listing(kind, namespace, { labels, sort }) {
+const isPod = (kind) => kind?.kind === 'Pod' && !kind.group;
+
+function listing(kind, namespace, { labels, sort, name: part, trouble }) {
   if (namespace === undefined) return loaded({});
+  const view = { labels, sort, name: part, trouble: isPod(kind) && trouble };
+  const isFiltered = Boolean(part || view.trouble);
   const path = collectionPath(kind, namespace);
   /** The tokens of the pages behind the first, up to the one that is shown. */
-  const tokens = keep(['pages', path, labels, sort], () => []);
-  const source = tablePage(path, labels, sort, tokens.at(-1));
+  const tokens = keep(['pages', path, view], () => []);
+  const source = tablePage(path, view, tokens.at(-1));
   const next = source.value?.next;
   const turn = (label, isPossible, change) => button(label, () => {
     if (isPossible) change();
     drawNow();
   }, { 'aria-disabled': !isPossible });
   const draw = ({ columnDefinitions, rows }) => {
-    if (!rows?.length) return empty(`No ${kind.plural} here.`);
+    if (!rows?.length) return empty(`No ${kind.plural} ${isFiltered ? 'match' : 'here'}.`);
     const columns = columnDefinitions.map((column, index) => ({ ...column, index }))
       .filter(({ priority, name }) => (!priority || name === 'Node') && name !== 'Name');
     const names = columns.map(({ name }) => short(name, 40));
@@ -78,17 +95,21 @@ function listing(kind, namespace, { labels, sort }) {
       cells: [
         link({ apiVersion: `${kind.group}/${kind.version}`, kind: kind.kind, metadata }),
         ...spaces.map(() => metadata.namespace),
-        ...columns.map(({ index }) => short(cells[index] ?? '', 200).replace(/^<(none|unset)>$/, '')),
+        ...columns.map(({ index, name }) => {
+          const word = short(cells[index] ?? '', 200).replace(/^<(none|unset)>$/, '');
+          return isPod(kind) && name === 'Status' ? badge({ tone: toneOf({ cells }, columnDefinitions), word }) : word;
+        }),
       ],
     })), { sort, change: (chosen) => setQuery({ sort: chosen }) });
   };
   return [
     source.value?.isCut && note('warn',
-      `Only the first ${number(SORTED)} ${kind.plural} by name are sorted. Choose a namespace or labels to sort all.`),
+      `Only the first ${number(SORTED)} ${kind.plural} by name are ${isFiltered ? 'searched' : 'sorted'}. `,
+      `Choose a namespace or labels to ${isFiltered ? 'search' : 'sort'} all.`),
     h('section.card', null, loaded(source, draw)),
     (next || tokens.length > 0) && h('nav.pager', { 'aria-label': 'Pages' },
       h('span', { role: 'status' }, `Page ${tokens.length + 1}`,
-        !sort && tokens.length > 0 && ', from a snapshot taken when you left page 1'),
+        !sort && !isFiltered && tokens.length > 0 && ', from a snapshot taken when you left page 1'),
       turn('Previous', tokens.length > 0, () => tokens.pop()), turn('Next', next, () => tokens.push(next))),
   ];
 }
@@ -110,7 +131,9 @@ export function resourcesView(parts, query, section) {
         location.hash = address(['resources', ...chosen.split('/')], { namespace: query.namespace });
       }),
       kind?.namespaced && namespacePicker(namespace ?? '', (chosen) => setQuery({ namespace: chosen }), { offersAll }),
-      filter('Labels, as in app=web', query.labels, (labels) => setQuery({ labels }))),
+      filter('Labels, as in app=web', query.labels, (labels) => setQuery({ labels })),
+      filter('Name', query.name, (part) => setQuery({ name: part })),
+      isPod(kind) && checkbox('Only trouble', query.trouble, (trouble) => setQuery({ trouble }))),
     section?.tabs.length > 1 && h('nav.tabs', { 'aria-label': 'Kinds' },
       section.tabs.filter(([each]) => options.some(([offer]) => offer === each)).map(([each, label]) => h('a', {
         key: each, href: address([section.name, ...each.split('/')], { namespace: query.namespace }),

@@ -18,7 +18,7 @@ const ROLES = {
 /** The members, with `rates`: the revisions a second between one survey and the next. */
 export function storeSurvey() {
   return repeat('store', 1000, async (signal, last) => {
-    const { members, time } = await call('/data/store', { signal });
+    const { members, problems = [], time } = await call('/data/store', { signal });
     members.sort((a, b) => (a.name ?? '').localeCompare(b.name));
     const revision = Math.max(0, ...members.map((member) => member.revision ?? 0));
     const rates = last?.rates.slice(-SAMPLES) ?? [];
@@ -26,17 +26,8 @@ export function storeSurvey() {
       rates.push((1000 * Math.max(0, revision - last.revision)) / (time - last.time));
     }
     const leader = members.filter(({ role }) => role === 'leader').sort((a, b) => b.term - a.term)[0];
-    return { members, time, revision, rates, leader };
+    return { members, problems, time, revision, rates, leader };
   });
-}
-
-export function storeTroubles({ members, leader }) {
-  const silent = members.filter(({ role }) => role === 'silent').length;
-  return [
-    !leader && 'The store has no leader',
-    silent > 0 && `${count(silent, 'store member does', 'store members do')} not answer`,
-    members.some(({ errors }) => errors?.length) && 'The store reports an error',
-  ].filter(Boolean);
 }
 
 export function writesTile(label, { rates }, caption) {
@@ -59,14 +50,13 @@ function memberRow({ id, name, urls, role, learner, revision, lag, size, quota, 
 }
 
 function survey(store) {
-  const { members, leader, revision } = store;
+  const { members, problems, leader, revision } = store;
   const voters = members.filter(({ learner }) => !learner);
   const answering = voters.filter(({ role }) => role !== 'silent').length;
   const spare = answering - Math.floor(voters.length / 2) - 1;
-  const troubles = storeTroubles(store);
   const margin = spare < 0 ? 'Too few for a quorum' : spare ? `${number(spare)} more may fail` : 'No more may fail';
   return [
-    troubles.length > 0 && note('bad', `${troubles.join('. ')}.`,
+    problems.length > 0 && note('bad', `${problems.join('. ')}.`,
       members.flatMap(({ name, errors = [] }) =>
         errors.map((text) => h('small.line', null, `${name}: ${short(text)}`)))),
     h('div.tiles', null,

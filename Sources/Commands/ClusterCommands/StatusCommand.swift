@@ -1,0 +1,128 @@
+import ArgumentParser
+import Diagnostics
+import KubeAPI
+import KubeClient
+import KubeSchema
+import Machines
+import Primitives
+
+/// `martlet status`: the cluster's verdict on one screen.
+struct StatusCommand: AsyncParsableCommand {
+  enum Output: String, ExpressibleByArgument, CaseIterable {
+    case text, json
+  }
+
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "status", abstract: "Show the cluster's machines, store and backups, and what is failing.",
+    discussion: """
+      Exits with 1 if something is failing, or if the API can't be reached. Applications that are still starting don't \
+      count as failing.
+
+        martlet status
+        martlet status -n shop -o json
+      """)
+
+  @Option(name: [.short, .long], help: "Judge only the applications of this namespace (default: all).")
+  var namespace: String?
+
+  @Option(name: [.short, .long], help: "Output format.")
+  var output: Output = .text
+
+  @Option(help: ArgumentHelp(Kubeconfig.searchHelp))
+  var kubeconfig: String?
+
+  @Option(help: ArgumentHelp(DataDirectory.help))
+  var dataDir: String?
+
+  func run() async throws {
+    let found: Kubeconfig = try .find(kubeconfig, dataDir: dataDir)
+    let status: Value
+    do {
+      let client: APIClient = try APIClient(found, userAgent: "martlet-status")
+      status = try await client.get("/ui/data/status?namespace=" + PercentEncoding.encode(namespace ?? ""))
+    } catch {
+      status = ["verdict": "unknown", "headlines": [Value(Self.reason(for: error))]]
+    }
+    if output == .json {
+      print(String(decoding: status.json, as: UTF8.self))
+    } else {
+      for line in Self.lines(of: status, now: .wallClock()) { print(LogLines.escaped(line)) }
+    }
+    guard status["verdict"] == "healthy" || status["verdict"] == "starting" else { throw ExitCode.failure }
+  }
+
+  private static func reason(for error: any Error) -> String {
+    guard let status = error as? StatusError else {
+      return "The API can't be reached: \(error). Run 'martlet doctor' on a control-plane machine"
+    }
+    switch status.code {
+    case 404: return "The API server gives no status: it is an older release, or not Martlet's"
+    case 403: return "\(status.message). Choose a namespace with -n"
+    default: return "The API server answered: \(status.message)"
+    }
+  }
+
+  private static func lines(of status: Value, now: Timestamp) -> [String] {
+    var lines: [String] = [status["headlines"].strings.joined(separator: ". ") + "."]
+    func section(_ title: String, _ rows: [String]) {
+      if lines.count == 1 { lines.append("") }
+      for (index, row) in rows.enumerated() { lines.append((index == 0 ? title : "").padded(to: 14) + row) }
+    }
+    if case let nodes = status["nodes"], !nodes.isNull {
+      let items: [String] = nodes["items"].elements.map {
+        "\($0["name"].shown): " + $0["states"].strings.joined(separator: ", ")
+      }
+      section("Machines", ["\(nodes["ready"].shown) of \(nodes["total"].shown) nodes ready"] + items)
+    }
+    if !status["store"].isNull { section("Store", rows(ofStore: status["store"]["members"].elements)) }
+    if !status["backups"].isNull { section("Backups", rows(ofBackups: status["backups"], now: now)) }
+    if !status["applications"].isNull { section("Applications", rows(ofApplications: status["applications"])) }
+    if !status["unchecked"].isEmpty {
+      section("Not checked", [status["unchecked"].strings.joined(separator: ", ") + " (no permission)"])
+    }
+    return lines
+  }
+
+  private static func rows(ofStore members: [Value]) -> [String] {
+    guard !members.isEmpty else { return ["no member answers"] }
+    return members.sorted { $0["name"].shown < $1["name"].shown }.map { member in
+      let name: String = member["name"].string ?? member["id"].shown
+      guard member["role"] != "silent" else { return "\(name): no answer" }
+      let role: String = member["learner"] == true ? "learner" : member["role"].shown
+      let size: String = "\(((member["size"].integer ?? 0) + (1 << 20) - 1) >> 20) MiB"
+      return (["\(name): \(role)", "revision \(member["revision"].shown)", size] + member["errors"].strings).joined(
+        separator: ", ")
+    }
+  }
+
+  private static func rows(ofBackups backups: Value, now: Timestamp) -> [String] {
+    guard backups["scheduled"] == true else { return ["none are scheduled on the API server's machine"] }
+    var rows: [String] = []
+    if let destination = backups["destination"].string {
+      let last: String =
+        backups["lastSuccess"].timestamp.map { "last \(humanDuration(now.since($0))) ago" } ?? "none yet"
+      let next: String = backups["overdue"] == true ? "overdue since" : "next at"
+      rows.append("\(last), to \(destination); \(next) \(backups["due"].shown)")
+    }
+    return rows + [backups["error"].string].compactMap(\.self)
+  }
+
+  private static func rows(ofApplications applications: Value) -> [String] {
+    let items: [Value] = applications["items"].elements
+    guard !items.isEmpty else { return ["all are ready"] }
+    var rows: [String] = []
+    for item in items {
+      let name: String = "\(item["kind"].shown) \(item["namespace"].shown)/\(item["name"].shown)"
+      rows.append("\(name): \(item["summary"].shown)\(item["failing"] == true ? "" : ", starting")")
+      if let cause = item["cause"].string {
+        rows.append("  " + cause.split(whereSeparator: \.isNewline).joined(separator: " ").prefix(300))
+      }
+    }
+    let more: Int = (applications["failing"].int ?? 0) + (applications["starting"].int ?? 0) - items.count
+    return more > 0 ? rows + ["and \(more) more; choose a namespace with -n"] : rows
+  }
+}
+
+extension Value {
+  fileprivate var shown: String { string ?? integer.map(String.init) ?? "" }
+}

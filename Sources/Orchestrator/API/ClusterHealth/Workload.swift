@@ -1,0 +1,34 @@
+import KubeAPI
+
+/// What a user has asked a controller to run, and how much of it the controller reports.
+public struct Workload: Sendable {
+  /// The kinds that run pods, as `PLURAL.GROUP`.
+  public static let resources: [String] = [
+    "deployments.apps", "statefulsets.apps", "daemonsets.apps", "replicasets.apps", "jobs.batch",
+    "replicationcontrollers",
+  ]
+
+  public let subject: Subject
+  let controllerUID: String?
+  let created: Timestamp
+  /// Zero for a Job, and for what is being deleted.
+  let wanted: Int64
+  let ready: Int64
+  /// The message of a condition by which the controller reports a failure.
+  let failure: String?
+
+  public init(_ object: Value) {
+    let (view, status): (AnyObjectView, Value) = (AnyObjectView(object), object["status"])
+    subject = Subject(view, apiVersion: object["apiVersion"].string ?? "", kind: object["kind"].string ?? "")
+    (controllerUID, created) = (view.controllerUID, view.creationTime ?? Timestamp(secondsSinceEpoch: 0))
+    let replicas: Int64? = status["desiredNumberScheduled"].integer ?? object["spec"]["replicas"].integer
+    wanted = view.isBeingDeleted ? 0 : replicas ?? 0
+    ready = status["numberReady"].integer ?? status["readyReplicas"].integer ?? 0
+    let failed: Value? = view.conditions.first {
+      $0["status"] == ($0["type"] == "Progressing" ? "False" : "True")
+        && ["ReplicaFailure", "Progressing", "Failed"].contains($0["type"].string ?? "")
+    }
+    let cause: Value? = view.condition("ReplicaFailure").flatMap { $0["status"] == "True" ? $0 : nil } ?? failed
+    failure = view.isBeingDeleted ? nil : cause.map { $0["message"].string ?? $0["reason"].string ?? "" }
+  }
+}

@@ -1,0 +1,64 @@
+import APICensus
+import ClusterHealth
+import KubeAPI
+import KubeClient
+import KubeSchema
+import RequestHandlers
+
+/// Gathers what `ClusterHealth` judges, as far as the user may read it.
+extension PageEndpoints {
+  func verdict(in namespace: String, for user: UserInfo) async throws(StatusError) -> Value {
+    var verdict: Verdict = Verdict()
+    let pods: ArraySlice<StoredObject> = try await list("pods", in: namespace, by: user).objects
+    if await refusal(of: RequestInfo(path: "/metrics", verb: "get"), by: user) == nil {
+      verdict.add(store: await store.members()["members"].elements)
+      verdict.add(backups: backups())
+    } else {
+      verdict.skip("store")
+      verdict.skip("backups")
+    }
+    if (try? await list("nodes", by: user)) == nil {
+      verdict.skip("nodes")
+    } else {
+      verdict.add(nodes: await census.nodeStates())
+    }
+    var resources: [String] = []
+    for name in Workload.resources {
+      if (try? await list(name, in: namespace, by: user)) == nil { verdict.skip(name) } else { resources.append(name) }
+    }
+    var troubles: [Trouble] = await census.troubles(in: namespace, of: resources, at: .now)
+    let shown: ArraySlice<Trouble> = troubles.prefix(Verdict.listed)
+    let uids: Set<String> = Set(shown.map { ($0.pod ?? $0.subject).uid })
+    let objects: [StoredObject] = uids.isEmpty ? [] : pods.filter { uids.contains($0.uid) }
+    let events: [String: [Value]] = await events(about: uids, in: namespace, by: user)
+    for (index, trouble) in shown.enumerated() {
+      let uid: String = (trouble.pod ?? trouble.subject).uid
+      troubles[index].explain(pod: objects.first { $0.uid == uid }?.valueWithoutManagers, events: events[uid] ?? [])
+    }
+    verdict.add(applications: troubles)
+    return verdict.value
+  }
+
+  func cause(of name: String, in namespace: String, for user: UserInfo) async throws(StatusError) -> Value {
+    let resource: GroupResource = GroupResource(qualified: "pods")
+    let attributes: Value = ["verb": "get", "resource": "pods", "namespace": Value(namespace), "name": Value(name)]
+    if let why = await refusal(of: RequestInfo(attributes: attributes), by: user) {
+      throw .forbidden(resource, name: name, why: why)
+    }
+    guard let pod = try await reader.find("", "pods", namespace, name).map(PodView.init) else {
+      throw .notFound(resource, name: name)
+    }
+    return PodCause(pod, events: await events(about: [pod.uid], in: namespace, by: user)[pod.uid] ?? []).value
+  }
+
+  /// By the UID of their object; none for a user who may not list events.
+  private func events(about uids: Set<String>, in namespace: String, by user: UserInfo) async -> [String: [Value]] {
+    guard !uids.isEmpty, let all = try? await list("events", in: namespace, by: user) else { return [:] }
+    var found: [String: [Value]] = [:]
+    for event in all.objects {
+      guard let uid = event.fields["involvedObject.uid"], uids.contains(uid) else { continue }
+      found[uid, default: []].append(event.valueWithoutManagers)
+    }
+    return found
+  }
+}

@@ -1,0 +1,95 @@
+import ClusterHealth
+import KubeAPI
+import KubeYAML
+import Testing
+
+@Suite struct HealthTests {
+  private static func object(
+    _ kind: String, _ name: String, owner: String? = nil, at second: Int64 = 0, _ rest: String = "{}"
+  ) throws -> Value {
+    var object = try YAML.document(in: Array(rest.utf8))
+    object["kind"] = Value(kind)
+    object["metadata"] = [
+      "name": Value(name), "uid": Value(name), "creationTimestamp": Value(Timestamp(secondsSinceEpoch: second)),
+    ]
+    if let owner { object["metadata"]["ownerReferences"] = [["uid": Value(owner), "controller": true]] }
+    return object
+  }
+
+  private func verdict(_ objects: [Value], after seconds: Int64 = 10) -> String {
+    var verdict = Verdict()
+    verdict.add(
+      applications: Trouble.find(
+        workloads: objects.filter { $0["kind"] != "Pod" }.map(Workload.init),
+        pods: objects.filter { $0["kind"] == "Pod" }.map { PodHealth(PodView($0)) },
+        now: Timestamp(secondsSinceEpoch: seconds)))
+    let names = verdict.value["applications"]["items"].elements.map { $0["name"].string ?? "" }
+    return ([verdict.value["verdict"].string ?? ""] + names).joined(separator: " ")
+  }
+
+  private func deployment(ready: Int, pod status: String) throws -> [Value] {
+    try [
+      Self.object("Deployment", "web", "{spec: {replicas: 1}, status: {readyReplicas: \(ready)}}"),
+      Self.object("ReplicaSet", "web-1", owner: "web", "{spec: {replicas: 1}}"),
+      Self.object("Pod", "web-1-a", owner: "web-1", "{spec: {restartPolicy: Always}, status: \(status)}"),
+    ]
+  }
+
+  @Test func aPodThatStaysUnreadyFailsItsWorkload() throws {
+    let objects = try deployment(ready: 0, pod: "{phase: Running}")
+    #expect(verdict(objects) == "starting web" && verdict(objects, after: 121) == "failing web")
+  }
+
+  @Test func aReplacedPodIsNoTroubleButACrashingRolloutIs() throws {
+    #expect(verdict(try deployment(ready: 1, pod: "{phase: Failed, reason: Evicted}")) == "healthy")
+    let crashing = "{phase: Running, containerStatuses: [{state: {waiting: {reason: CrashLoopBackOff}}}]}"
+    #expect(verdict(try deployment(ready: 1, pod: crashing)) == "failing web")
+    #expect(verdict([try Self.object("Pod", "bare", "{status: {phase: Failed}}")]) == "failing bare")
+  }
+
+  @Test func aWorkloadWithoutPodsIsATroubleUnlessItWantsNone() throws {
+    let set = try Self.object("StatefulSet", "db", "{spec: {replicas: 1}}")
+    #expect(verdict([set]) == "starting db" && verdict([set], after: 121) == "failing db")
+    #expect(verdict([try Self.object("StatefulSet", "db", "{spec: {replicas: 0}}")], after: 121) == "healthy")
+  }
+
+  @Test func onlyTheNewestRunOfACronJobCounts() throws {
+    let failed = try Self.object("Job", "a", owner: "cron", "{status: {conditions: [{type: Failed, status: 'True'}]}}")
+    #expect(verdict([failed]) == "failing a")
+    #expect(verdict([failed, try Self.object("Job", "b", owner: "cron", at: 5)]) == "healthy")
+  }
+
+  @Test func theStoreTheNodesAndTheBackupsCount() {
+    var verdict = Verdict()
+    verdict.add(store: [["role": "leaderless"], ["role": "silent"]])
+    verdict.add(nodes: [("a", "Unknown", false, []), ("b", "True", true, [])])
+    verdict.add(backups: ["overdue": true])
+    #expect(
+      verdict.value["headlines"].strings == [
+        "The store has no leader", "1 store member does not answer", "1 node is not ready", "A backup is overdue",
+      ])
+  }
+
+  @Test(arguments: [
+    ("{waiting: {reason: ContainerCreating}}", "FailedMount", "no such ConfigMap", "no such ConfigMap"),
+    (
+      "{running: {}}", "Unhealthy", "Readiness probe failed: 500",
+      "Container a is not ready. Readiness probe failed: 500"
+    ),
+    ("{terminated: {exitCode: 137}}", "Pulled", "", "Container a was killed by signal 9."),
+    (
+      "{terminated: {exitCode: 137}}", "Killing", "Container a failed liveness probe",
+      "Container a was killed because it failed its liveness probe."
+    ),
+    (
+      "{terminated: {exitCode: 137, reason: OOMKilled}}", "Killing", "Container a failed liveness probe",
+      "Container a ran out of memory."
+    ),
+  ])
+  func theCauseComesFromStatusAndEvents(state: String, reason: String, message: String, cause: String) throws {
+    let pod = try Self.object(
+      "Pod", "a", "{spec: {nodeName: a}, status: {containerStatuses: [{name: a, state: \(state)}]}}")
+    let event: Value = ["type": "Warning", "reason": Value(reason), "message": Value(message)]
+    #expect(PodCause(PodView(pod), events: [event]).text == cause)
+  }
+}
