@@ -29,6 +29,7 @@ import Testing
     // The kubelet's statistics
     "memory.availableBytes", "memory.workingSetBytes", "cpu.time", "cpu.window", "cpu.usageNanoCores", "podRef.uid",
     // OCI images and runtimes
+    "unified.cpu.weight",
     "process.env", "linux.devices", "linux.resources", "resources.devices",
     "rootfs.diff_ids", "platform.os", "platform.architecture", "user.additionalGids", "memory.limit", "cpu.shares",
     "cpu.quota", "cpu.period", "config.Volumes", "process.user",

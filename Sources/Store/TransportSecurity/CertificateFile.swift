@@ -37,9 +37,13 @@ public struct CertificateFile: Equatable {
 
   public func hasIssuer(of other: CertificateFile) -> Bool { certificates[0].issuer == other.certificates[0].issuer }
 
-  /// Whether a client that trusts `roots` accepts this chain, apart from the faults that `refusalAsServer` reports.
+  /// Whether a peer that trusts `roots` accepts this chain, in a role that the certificate allows. A certificate that
+  /// allows none has a fault of its own, which `refusalAsServer` reports.
   public func leads(to roots: CertificateFile) -> Bool {
-    refusalAsServer != nil || TrustStore(roots.chain).refusal(of: chain, as: .server(host: nil)) == nil
+    let roles: [TrustStore.Role] = [.server(host: nil), .client].filter {
+      TrustStore.fault(of: chain[0], as: $0) == nil
+    }
+    return roles.isEmpty || roles.contains { TrustStore(roots.chain).refusal(of: chain, as: $0) == nil }
   }
 
   /// The CAs that `other` lacks. One that was renewed with the same key counts as the same.

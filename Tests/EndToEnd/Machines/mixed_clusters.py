@@ -9,6 +9,7 @@ static-pod           a kubelet runs kubeadm's pod for etcd with the store's imag
 
 import base64
 import json
+import re
 import shlex
 import socket
 import ssl
@@ -337,6 +338,7 @@ def static_pod(control: Machine, _: Machine) -> None:
     start_containerd(control, "10.244.0.0/24")
     control.run([*"ctr -n k8s.io images import --snapshotter native".split(), images.store(MARTLET.with_name("martlet-store"))])
     printed = (images.REPOSITORY / "Docs/Store/Containers.md").read_text().split("```yaml")[1].split("```")[0]
+    printed = re.sub(r'(?<=imageTag: ")[\d.]+', control.run([MARTLET, "--version"]).output.split()[1], printed)
     write(control, "/etc/kubeadm.yaml", f"{printed}kubernetesVersion: {VERSION}\nencryptionAlgorithm: ECDSA-P256\n")
     for phase in "certs all", "etcd local":
         control.run([PROGRAMS / "kubeadm", "init", "phase", *phase.split(), "--config", "/etc/kubeadm.yaml"])

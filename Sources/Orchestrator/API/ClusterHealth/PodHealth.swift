@@ -15,6 +15,7 @@ public struct PodHealth: Sendable {
   public let subject: Subject
   let controllerUID: String?
   let isFinished: Bool
+  let isUnschedulable: Bool
   private let reported: State
   /// When a waiting pod begins to count as failing; nil if it may wait for ever.
   private let deadline: Timestamp?
@@ -22,8 +23,9 @@ public struct PodHealth: Sendable {
   public init(_ pod: PodView) {
     subject = Subject(pod, apiVersion: "v1", kind: "Pod")
     (controllerUID, isFinished) = (pod.controllerUID, pod.isFinished)
+    isUnschedulable = pod.condition("PodScheduled")?["reason"] == "Unschedulable"
     let isStuck: Bool =
-      pod.condition("PodScheduled")?["reason"] == "Unschedulable"
+      isUnschedulable
       || pod.statuses.contains { container in
         let state: Value = container["state"]
         return !Self.startReasons.contains(state["waiting"]["reason"].string ?? "")

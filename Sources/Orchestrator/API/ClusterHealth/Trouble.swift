@@ -21,9 +21,8 @@ public struct Trouble: Sendable {
     for pod in pods where [.waiting, .failing].contains(pod.state(at: now)) {
       let isFailing: Bool = pod.state(at: now) == .failing
       guard let parent = owner(pod.controllerUID) else {
-        found.append(
-          Trouble(
-            subject: pod.subject, isFailing: isFailing, pod: pod.subject, summary: isFailing ? "failing" : "not ready"))
+        let summary: String = pod.isUnschedulable ? "No node fits" : isFailing ? "Failing" : "Not ready"
+        found.append(Trouble(subject: pod.subject, isFailing: isFailing, pod: pod.subject, summary: summary))
         continue
       }
       let top: Workload = owner(parent.controllerUID) ?? parent
@@ -51,7 +50,7 @@ public struct Trouble: Sendable {
     guard isFailing || workload.ready < workload.wanted else { return nil }
     let summary: String =
       workload.subject.kind == "Job"
-      ? (workload.failure == nil ? "failing" : "failed") : "\(workload.ready) of \(workload.wanted) ready"
+      ? (workload.failure == nil ? "Failing" : "Failed") : "\(workload.ready) of \(workload.wanted) ready"
     return Trouble(
       subject: workload.subject, isFailing: isFailing, pod: pod?.subject, summary: summary, cause: workload.failure)
   }

@@ -125,7 +125,11 @@ final class CountChecker {
     let total: Int = state.all("ReplicaSet").filter { $0.controllerUID == owner.uid && !$0.isBeingDeleted }
       .reduce(0) { $0 + ($1.spec["replicas"].int ?? 0) }
     if change > 0 {
-      story.check(total <= most + Int(deployment.maxSurge), .exactCounts, owner, "surges to \(total) of \(most) pods")
+      // A surge in percent is a share of the size that the controller has seen, which may be the larger, older one.
+      var largest: Value = owner.object
+      largest["spec"]["replicas"] = Value(most)
+      let surge: Int = Int(DeploymentView(largest).maxSurge)
+      story.check(total <= most + surge, .exactCounts, owner, "surges to \(total) of \(most) pods")
     } else if !deployment.isRecreate, !owner.isBeingDeleted {
       story.check(
         total >= least - Int(deployment.maxUnavailable), .exactCounts, owner, "keeps \(total) of \(least) pods")

@@ -60,7 +60,8 @@ struct LastingFaults {
   /// the clients write, and all their requests time out. Tiny segments add a sync to every few batches. The
   /// product's windows and segments hold megabytes.
   mutating func fitSlowDisk(toWindowOf limits: Raft.Limits) {
-    guard limits.inFlightMessages <= 3 || limits.inFlightBytes < 2 << 10 else { return }
+    let hasTinyAppends: Bool = limits.inFlightMessages * limits.appendBytes < 4 << 10
+    guard limits.inFlightMessages <= 3 || limits.inFlightBytes < 2 << 10 || hasTinyAppends else { return }
     machines[majority[0]]?.syncTime? /= 4
   }
 }

@@ -111,7 +111,7 @@ class LikeKubernetes(Case):
         content = bytes((32 << 20) - 4) + b"data"
         file, device = self.device("raw", content)
         self.start("refused", self.claim("raw", device=device), waits=False)
-        wait_until("an event says why", lambda: "never formatted" in self.kubectl("get", "events"))
+        wait_until("an event says why", lambda: "is formatted only if" in self.kubectl("get", "events"))
         self.kubectl("delete", "pod", "refused")
         self.assertTrue(file.read_bytes() == content)
 

@@ -86,7 +86,7 @@ struct NodeLogTests {
       let followed = try await kubectl("logs -f p --tail=5 --timestamps --since=10s", server)
       #expect(
         followed.output.hasPrefix(
-          "/containerLogs/default/p/main?follow=true&timestamps=true&sinceSeconds=10&tailLines=5\n"
+          "/containerLogs/default/p/main?follow=true&timestamps=true&tailLines=5&sinceSeconds=10\n"
         ))
       let wrong = try await kubectl("logs p -c other", server)
       #expect(wrong.output.contains("container other is not valid for pod p"))
