@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Shows every shape of certificate to every part of Martlet that speaks TLS, and to kubectl, which stands for Go. Needs root.
 
     trust.py MARTLET KUBECTL
@@ -18,8 +18,8 @@ import subprocess
 import sys
 import threading
 
-sys.dont_write_bytecode = True
-sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("", "Browser")]
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Browser"))
 from certificate_shapes import HOST, all_shapes
 from page_cluster import PageCluster
 from testkit.polling import wait_until

@@ -15,7 +15,7 @@ extension Agent.Settings {
       "imageGCHighThresholdPercent": Value(imageGarbageCollection.highThreshold),
       "imageGCLowThresholdPercent": Value(imageGarbageCollection.lowThreshold),
       "containerLogMaxSize": Value(Quantity(Int64(runtime.logRotation.fileBytes), format: .binary).description),
-      "containerLogMaxFiles": Value(runtime.logRotation.files)
+      "containerLogMaxFiles": Value(runtime.logRotation.files),
     ]
     for (key, amounts) in [
       ("evictionHard", eviction.hard), ("evictionSoft", eviction.soft),
