@@ -30,7 +30,9 @@ class KubeletRules(NodeCase):
                 "resources": {"requests": {"storage": "1Gi"}}, "volumeName": self.namespace, **common}))
         return [{"name": "data", "persistentVolumeClaim": {"claimName": "data", "readOnly": read_only}}]
 
+    # With runc, under a kubelet or under our node, this container doesn't start.
     @quick("embedded")
+    @only("embedded")
     def test_a_file_mounted_inside_a_config_map_survives_its_update(self):
         self.api.apply(*(manifest("ConfigMap", name, self.namespace, data={name: name}) for name in ("outer", "inner")))
         mounts = [{"name": "outer", "mountPath": "/conf"}, {"name": "inner", "mountPath": "/conf/inner", "subPath": "inner"}]
