@@ -188,13 +188,13 @@ package final class Authenticator: Sendable {
 
   /// The position of the tokens, if a line is a header: it names them, and at least one other column.
   private static func tokenColumn(inHeader columns: [String]) -> Int? {
-    let names: [String] = columns.map { $0.lowercased().filter(\.isLetter) }
+    let names: [String] = columns.map { $0.lowercased().filter { !" _-".contains($0) } }
     let others: Set<String> = ["user", "username", "name", "uid", "userid", "useruid", "id", "group", "groups"]
     guard let column = names.firstIndex(where: ["token", "tokens", "bearertoken", "password"].contains) else {
       return nil
     }
     // A user may be called "token". A real token is no column's name, though.
-    let isHeader: Bool = names.contains(where: others.contains) && (column == 0 || others.contains(names[0]))
+    let isHeader: Bool = names.count >= 3 && others.contains(names[column == 0 ? 2 : 0])
     return isHeader ? column : nil
   }
 
