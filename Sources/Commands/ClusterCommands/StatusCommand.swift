@@ -3,7 +3,6 @@ import Diagnostics
 import KubeAPI
 import KubeClient
 import KubeSchema
-import Machines
 import Primitives
 
 /// `martlet status`: the cluster's verdict on one screen.
@@ -28,14 +27,10 @@ struct StatusCommand: AsyncParsableCommand {
   @Option(name: [.short, .long], help: "Output format.")
   var output: Output = .text
 
-  @Option(help: ArgumentHelp(Kubeconfig.searchHelp))
-  var kubeconfig: String?
-
-  @Option(help: ArgumentHelp(DataDirectory.help))
-  var dataDir: String?
+  @OptionGroup var cluster: KubeconfigFlags
 
   func run() async throws {
-    let found: Kubeconfig = try .find(kubeconfig, dataDir: dataDir)
+    let found: Kubeconfig = try cluster.find()
     let status: Value
     do {
       let client: APIClient = try APIClient(found, userAgent: "martlet-status")

@@ -1,6 +1,5 @@
 import ArgumentParser
 import KubeClient
-import Machines
 import Primitives
 import Supervisor
 
@@ -16,14 +15,10 @@ struct UICommand: AsyncParsableCommand {
         martlet ui --kubeconfig viewer.kubeconfig
       """)
 
-  @Option(help: ArgumentHelp(Kubeconfig.searchHelp))
-  var kubeconfig: String?
-
-  @Option(help: ArgumentHelp(DataDirectory.help))
-  var dataDir: String?
+  @OptionGroup var cluster: KubeconfigFlags
 
   func run() async throws {
-    let found: Kubeconfig = try .find(kubeconfig, dataDir: dataDir)
+    let found: Kubeconfig = try cluster.find()
     do { print(try await SignInLink.link(found)) } catch { throw StartFailure(cause: error) }
   }
 }
