@@ -78,6 +78,9 @@ extension Etcd {
       }
       var tls = HTTP2Transport.TLS(
         roots: try trustedCA?.text() ?? "", certificate: try certificate?.text(), key: try key?.text())
+      guard trustedCA == nil || !tls.roots.isEmpty else {
+        throw EtcdClientError(.invalidConfiguration, "the trusted CA is empty")
+      }
       tls.serverName = serverName
       tls.verifiesServer = !insecureSkipVerify
       do { _ = try tls.configuration(for: []) } catch {

@@ -135,5 +135,6 @@ struct KeyTests {
     #expect(missing?.hasPrefix("/none/ca.crt can't be read") == true)
     #expect(message { $0.tls = .init(certificate: .pem("x")) }?.contains("given together") == true)
     #expect(message { $0.tls = .init(trustedCA: .pem("x")) }?.contains("can't be used") == true)
+    #expect(message { $0.tls = .init(trustedCA: .pem("")) }?.contains("is empty") == true)
   }
 }

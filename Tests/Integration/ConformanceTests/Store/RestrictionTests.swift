@@ -57,6 +57,7 @@ extension StoreConformance {
         ),
         ("apiserver --enable-admission-plugins=ServiceAccount --disable-admission-plugins=ServiceAccount", "in both"),
         ("apiserver --etcd-cafile=ca.crt", "don't secure http:// URLs"),
+        ("controllers --root-ca-file=/dev/null", "/dev/null is empty"),
         ("apiserver --tls-min-version=VersionTLS13", "Unknown option"),
         ("controllers --controllers=*,-csrapproving --controllers=*", "controllers can't be disabled"),
         ("proxy --proxy-mode=userspace --localhost-nodeports=false", "needs nftables"),

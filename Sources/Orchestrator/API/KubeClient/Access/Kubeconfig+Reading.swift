@@ -85,6 +85,10 @@ extension Kubeconfig {
     ])
     authorityPEM = try pem("certificate-authority", in: cluster)
     skipsVerification = try cluster.flag("insecure-skip-tls-verify")
+    // The machine's CAs must not stand in for a file that was emptied.
+    if authorityPEM?.isEmpty == true, !skipsVerification {
+      throw Failure(description: "certificate-authority holds no certificate in PEM form")
+    }
     if skipsVerification, authorityPEM != nil {
       warnings.append("certificate-authority is not used, because insecure-skip-tls-verify is true")
     }
