@@ -30,9 +30,16 @@ class KubeletRules(NodeCase):
                 "resources": {"requests": {"storage": "1Gi"}}, "volumeName": self.namespace, **common}))
         return [{"name": "data", "persistentVolumeClaim": {"claimName": "data", "readOnly": read_only}}]
 
-    # With runc, under a kubelet or under our node, this container doesn't start.
+    def test_a_volume_is_mounted_inside_a_config_map(self):
+        self.api.apply(manifest("ConfigMap", "outer", self.namespace, data={"outer": "outer"}))
+        mounts = [{"name": "outer", "mountPath": "/conf"}, {"name": "inner", "mountPath": "/conf/a/b"}]
+        volumes = [{"name": "outer", "configMap": {"name": "outer"}}, {"name": "inner", "emptyDir": {}}]
+        script = "echo inner >/conf/a/b/file; cat /conf/a/b/file /conf/outer"
+        self.assertEqual(self.run_pod("app", self.node(), container(script, volumeMounts=mounts), volumes=volumes), "inner\nouter")
+
+    # Under a kubelet this container doesn't start: it makes a directory where runc needs a file.
     @quick("embedded")
-    @only("embedded")
+    @only("embedded", "containerd")
     def test_a_file_mounted_inside_a_config_map_survives_its_update(self):
         self.api.apply(*(manifest("ConfigMap", name, self.namespace, data={name: name}) for name in ("outer", "inner")))
         mounts = [{"name": "outer", "mountPath": "/conf"}, {"name": "inner", "mountPath": "/conf/inner", "subPath": "inner"}]

@@ -24,7 +24,7 @@ struct SystemdSlice: Sendable {
     let tasks = "TasksMax=" + (pids.map { "\(min($0, 4 << 20))" } ?? "infinity")
     guard let resources else { return [tasks] }
     // On cgroup v1, systemd converts a weight of 100 to 1024 shares.
-    let weight = resources.cpuShares.map { cgroups == .version2 ? 1 + ($0 - 2) * 9_999 / 262_142 : $0 * 100 / 1_024 }
+    let weight: Int64? = cgroups == .version2 ? resources.cpuWeight : resources.cpuShares.map { $0 * 100 / 1_024 }
     let period: [String] = resources.cpuPeriod == 100_000 ? [] : ["CPUQuotaPeriodSec=\(resources.cpuPeriod)us"]
     return [
       "CPUWeight=" + (weight.map { "\(max(1, min($0, 10_000)))" } ?? ""),

@@ -224,7 +224,9 @@ struct ContainerPreparation: Sendable {
     _ pod: PodManifest, _ spec: Value, _ environment: [(name: String, value: String)], _ images: [String: Image]
   ) throws -> [ContainerConfiguration.Mount] {
     let volumes = pod.object["spec"]["volumes"].elements
-    return try spec["volumeMounts"].elements.map { mount in
+    // The volumes whose files only the node writes.
+    var published: Set<String> = []
+    let mounts: [ContainerConfiguration.Mount] = try spec["volumeMounts"].elements.map { mount in
       let name = mount["name"].string ?? ""
       guard let volume = volumes.first(where: { $0["name"].string == name }) else {
         throw PreparationError("volume \"\(name)\" of a volumeMount does not exist")
@@ -239,17 +241,37 @@ struct ContainerPreparation: Sendable {
       var part = ""
       if let subPath, !subPath.isEmpty { (source, part) = try Self.resolve(subPath, in: source) }
       let options = PodVolumes.mountOptions(of: paths.volume(pod.uid, name))
+      let isPublished: Bool = ["configMap", "secret", "projected", "downwardAPI"].contains(where: volume.has)
+      if isPublished { published.insert(source) }
       var result = ContainerConfiguration.Mount(
         source: source, part: part, target: target.hasPrefix("/") ? target : "/" + target,
         isReadOnly: (mount["readOnly"].bool ?? false) || options.contains("ro")
-          || volume["persistentVolumeClaim"]["readOnly"] == true || volume.has("configMap")
-          || volume.has("secret") || volume.has("projected") || volume.has("downwardAPI") || volume.has("image"),
+          || volume["persistentVolumeClaim"]["readOnly"] == true || isPublished || volume.has("image"),
         isReadOnlyBelow: Self.isReadOnlyBelow(mount),
         propagation: mount["mountPropagation"].string.flatMap(ContainerConfiguration.MountPropagation.init)
           ?? .separate)
       result.image = images[name]
       result.options = options.filter { $0 != "ro" }
       return result
+    }
+    try Self.makeMountPoints(of: mounts, in: published)
+    return mounts
+  }
+
+  /// Creates the mount points that lie inside the given volumes, since runc can't create them in a read-only mount.
+  private static func makeMountPoints(of mounts: [ContainerConfiguration.Mount], in volumes: Set<String>) throws {
+    let targets: [[Substring]] = mounts.map { $0.target.split(separator: "/").filter { $0 != "." } }
+    for (mount, target) in zip(mounts, targets) where !target.contains("..") {
+      let parent: Int? = mounts.indices.filter { targets[$0].count < target.count && target.starts(with: targets[$0]) }
+        .max { targets[$0].count < targets[$1].count }
+      guard let parent, mounts[parent].part.isEmpty, volumes.contains(mounts[parent].source) else { continue }
+      let names: [Substring] = [mounts[parent].source[...]] + target.dropFirst(targets[parent].count)
+      let place: String = names.joined(separator: "/")
+      guard Disk.kind(place) == nil else { continue }
+      let source: String = mount.part.isEmpty ? mount.source : "\(mount.source)/\(mount.part)"
+      let isFile: Bool = mount.image == nil && Disk.type(source).map { $0 != S_IFDIR } == true
+      try Disk.makeDirectories(names.dropLast(isFile ? 1 : 0).joined(separator: "/"))
+      if isFile { try Disk.write([], to: place, mode: 0o644, isDurable: false) }
     }
   }
 
