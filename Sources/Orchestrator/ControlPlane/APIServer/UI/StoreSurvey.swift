@@ -28,7 +28,9 @@ actor StoreSurvey {
   init(_ configuration: KubeAPIServer.Configuration, group: MultiThreadedEventLoopGroup) {
     endpoints = configuration.storeEndpoints
     connect = HTTP2Transport.connector(group: group) {
-      guard let directory = configuration.dataDirectory, !configuration.storeEndpoints.contains(where: \.isSecure)
+      guard let directory = configuration.dataDirectory, !configuration.storeEndpoints.contains(where: \.isSecure),
+        // A cluster that has never been open to other machines has no certificates for its store.
+        FileManager.default.fileExists(atPath: "\(directory)/pki/etcd")
       else { return try configuration.storeTLS() }
       // Under `martlet up` the endpoint is this machine's member, on the loopback. The other members accept that
       // member's certificate.
