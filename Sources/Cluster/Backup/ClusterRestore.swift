@@ -30,25 +30,57 @@ public struct ClusterRestore {
   /// - Returns: the restored cluster's first revision, and the folder that holds the replaced files, if any.
   public func run(from path: String) throws -> (revision: Int64, aside: String?) {
     try checkNothingRuns()
-    let archive = try Self.isStoreSnapshot(path) ? nil : SnapshotArchive(path: path)
+    let archive = try SnapshotArchive.isStoreSnapshot(path) ? nil : SnapshotArchive(path: path)
     let keys = try archive?.verify()
     if archive == nil { try checkStoreSnapshot(path) }
-    let machine = try machineWithoutStore(archive?.manifest)
+    return try install(path, keys: keys, network: archive?.manifest.network?.object) { staging in
+      let extracted = "\(staging)/\(SnapshotArchive.storeName)"
+      try archive?.extractStore(to: extracted)
+      return archive == nil ? path : extracted
+    }
+  }
 
+  /// The files that the store's members archive beside their changes, by their paths in the data directory.
+  public static let archivedFiles: [String] =
+    (ClusterKeys.required + ClusterKeys.optional).map { "pki/" + $0 } + [MachineState.fileName]
+
+  /// Restores a state that was replayed from the archive of changes.
+  ///
+  /// - Parameter files: the `archivedFiles` that belong to it; none from the archive of a stand-alone store.
+  public func run(replayed path: String, files: [String: [UInt8]]) throws -> (revision: Int64, aside: String?) {
+    var texts: [String: String] = [:]
+    for (name, bytes) in files where name.hasPrefix("pki/") {
+      texts[String(name.dropFirst("pki/".count))] = String(decoding: bytes, as: UTF8.self)
+    }
+    let keys: ClusterKeys? = try? ClusterKeys(files: texts)
+    guard keys != nil || (try? ClusterKeys(dataDirectory: directory)) != nil else {
+      throw StartFailure(
+        "the archive has no keys of a cluster for that moment, and \(directory)/pki lacks them: copy that directory "
+          + "from a control-plane machine or a snapshot")
+    }
+    let network: Value? = files[MachineState.fileName].flatMap { try? Value(json: $0) }?.find("network")
+    return try install("the archive", keys: keys, network: keys == nil ? nil : network) { _ in path }
+  }
+
+  /// - Parameters:
+  ///   - keys: nil keeps the machine's keys and ranges.
+  ///   - store: returns the path of the store's snapshot, which it may write into the staging folder.
+  private func install(
+    _ origin: String, keys: ClusterKeys?, network: Value?, store: (_ staging: String) throws -> String
+  ) throws -> (revision: Int64, aside: String?) {
+    let machine = try machineWithoutStore(network: network, replacesNetwork: keys != nil)
     let staging = try StagingFolder(in: directory)
     defer { staging.remove() }
     // Keeps `martlet up` out until this process ends.
     guard try Preflight.tryLock(directory) == nil else { throw isRunning }
     let revision: Int64
     do {
-      let extracted = "\(staging.path)/\(SnapshotArchive.storeName)"
-      try archive?.extractStore(to: extracted)
-      revision = try foundMembers(from: archive == nil ? path : extracted, in: staging.path + "/store")
+      revision = try foundMembers(from: store(staging.path), in: staging.path + "/store")
       try keys?.write(dataDirectory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
       try SecretFiles(directory: staging.path + "/store").sync()
     } catch {
-      throw StartFailure("cannot restore \(path): \(StagingFolder.reason(error)); nothing was changed").caused(
+      throw StartFailure("cannot restore \(origin): \(StagingFolder.reason(error)); nothing was changed").caused(
         by: error)
     }
     // The store is moved into place last, so that it is never paired with another cluster's keys.
@@ -69,13 +101,6 @@ public struct ClusterRestore {
     StartFailure("a cluster is running in \(directory); stop it first: martlet down --data-dir \(directory)")
   }
 
-  /// Recognizes a store snapshot by the magic number in the first page of a bbolt database.
-  private static func isStoreSnapshot(_ path: String) throws -> Bool {
-    let front = try FileHandle(forReadingFrom: URL(filePath: path)).read(upToCount: 20) ?? Data()
-    guard !front.isEmpty else { throw StartFailure("\(path) is not a snapshot: it is empty") }
-    return Array(front.dropFirst(16)) == [0xED, 0xDA, 0x0C, 0xED]
-  }
-
   private func checkStoreSnapshot(_ path: String) throws {
     let file = try ClientSnapshotFile(path)
     guard file.hasChecksum else {
@@ -93,16 +118,16 @@ public struct ClusterRestore {
 
   /// The new text of `machine.json`. It keeps the nodes' names and addresses, and drops the machine's membership in the
   /// former cluster.
-  private func machineWithoutStore(_ manifest: SnapshotArchive.Manifest?) throws -> String? {
+  private func machineWithoutStore(network: Value?, replacesNetwork: Bool) throws -> String? {
     let path = "\(directory)/\(MachineState.fileName)"
-    guard Disk.exists(path) || manifest?.network != nil else { return nil }
+    guard Disk.exists(path) || network != nil else { return nil }
     let text = Disk.exists(path) ? NodeFiles.text(path) : "{}"
     guard var machine = text.flatMap({ try? Value(json: $0) }), machine.object != nil else {
       throw StartFailure("\(path) can't be read as a JSON object; repair it or move it away")
     }
     for key in ["store", "workerOf", "isJoining"] { _ = machine.remove(key) }
-    if manifest != nil { _ = machine.remove("network") }
-    if let network = manifest?.network { machine["network"] = network.object }
+    if replacesNetwork { _ = machine.remove("network") }
+    if let network { machine["network"] = network }
     return machine.indentedJSON() + "\n"
   }
 

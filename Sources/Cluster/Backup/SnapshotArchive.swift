@@ -56,6 +56,13 @@ public struct SnapshotArchive {
     }
   }
 
+  /// Recognizes a store snapshot by the magic number in the first page of a bbolt database.
+  public static func isStoreSnapshot(_ path: String) throws -> Bool {
+    let front = try FileHandle(forReadingFrom: URL(filePath: path)).read(upToCount: 20) ?? Data()
+    guard !front.isEmpty else { throw StartFailure("\(path) is not a snapshot: it is empty") }
+    return Array(front.dropFirst(16)) == [0xED, 0xDA, 0x0C, 0xED]
+  }
+
   /// Reads the manifest.
   public init(path: String) throws {
     self.path = path
@@ -98,7 +105,7 @@ public struct SnapshotArchive {
   }
 
   /// Writes the store's snapshot to a new file.
-  func extractStore(to target: String) throws {
+  public func extractStore(to target: String) throws {
     try Self.write(target) { file in
       try read(Self.storeName, mostBytes: manifest.storeBytes) { try file.write(contentsOf: $0) }
     }

@@ -29,6 +29,8 @@ public struct UpOptions: Sendable {
   public let nodeName: String?
   /// The flags of `martlet snapshot schedule`; nil for no snapshots.
   public var snapshotFlags: [String]?
+  /// The flags with which the store's members archive their changes.
+  public var archiveFlags: [String] = []
   /// More flags for the processes, by part.
   public var extra: [String: [String]] = [:]
   public var join: JoinRequest?

@@ -43,7 +43,7 @@ extension ClusterShape {
       "--listen-client-urls", clients.joined(separator: ","), "--advertise-client-urls", advertisedClient,
       "--listen-peer-urls", peers.joined(separator: ","), "--initial-advertise-peer-urls", advertisedPeer,
     ]
-    return own + origin + security + storeProtection + storeBudget + storeMetrics(member)
+    return own + origin + security + storeProtection + storeBudget + storeMetrics(member) + options.archiveFlags
   }
 
   private func storeMetrics(_ member: Member) -> [String] {

@@ -99,7 +99,15 @@ struct StatusCommand: AsyncParsableCommand {
       let next: String = backups["overdue"] == true ? "overdue since" : "next at"
       rows.append("\(last), to \(destination); \(next) \(backups["due"].shown)")
     }
-    return rows + [backups["error"].string].compactMap(\.self)
+    rows += [backups["error"].string].compactMap(\.self)
+    for archive in backups["archives"].elements {
+      rows.append(archive["summary"].shown + (archive["overdue"] == true ? "; overdue" : ""))
+      if case let gap = archive["gap"], !gap.isNull {
+        rows.append("  with a gap from \(gap["from"].shown) to \(gap["to"].shown)")
+      }
+      if let error = archive["error"].string { rows.append("  " + error) }
+    }
+    return rows
   }
 
   private static func rows(ofApplications applications: Value) -> [String] {

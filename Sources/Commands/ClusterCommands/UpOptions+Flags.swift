@@ -15,6 +15,7 @@ extension UpOptions {
         "--container-runtime-endpoint needs one node in the machine's own network: omit --nodes and --isolate-network")
     }
     snapshotFlags = flags.snapshots.scheduleFlags
+    archiveFlags = flags.snapshots.archiveFlags(dataDirectory: directory)
     var extra = try Self.flagsByPart(flags.extraConfig)
     extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
     if flags.machine.noProxy { extra["proxy", default: []].append("--services=false") }

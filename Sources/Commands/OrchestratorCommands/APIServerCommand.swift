@@ -170,7 +170,10 @@ struct APIServerCommand: AsyncParsableCommand {
     var configuration = KubeAPIServer.Configuration(dataDirectory: directory, storeEndpoints: endpoints)
     configuration.kubelets.isKubeadmPKI = directory == nil
     if let directory {
-      configuration.addMetrics = { BackupStatus.addMetrics(of: directory, to: &$0) }
+      configuration.addMetrics = {
+        BackupStatus.addMetrics(of: directory, to: &$0)
+        ArchiveStatus.addMetrics(of: directory, to: &$0)
+      }
       configuration.backups = { BackupStatus.report(of: directory) }
     }
     (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)

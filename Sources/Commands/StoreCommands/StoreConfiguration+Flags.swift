@@ -20,6 +20,7 @@ extension StoreConfiguration {
     logDirectory = flags.walDir?.nilIfEmpty
     if flags.move.moveFrom != nil { moveSource = { [move = flags.move] in try move.settings() } }
     backups = try flags.backups.plan(member: name, dataDirectory: dataDirectory)
+    archive = try flags.backups.archivePlan(dataDirectory: dataDirectory)
     forcesNewCluster = flags.forceNewCluster
     discovery = try StoreDiscovery(flags)
     // Port 0 (any free port) is allowed here too, because the advertised URLs default to the listen URLs.

@@ -43,7 +43,8 @@ struct Series {
       \(total.doubtfulTails) tails dropped, \(total.transfers) transfers
       \(total.leaders) elections won, \(total.truncations) truncations, \(total.snapshots) snapshots, \
       \(total.snapshotsInstalled) installed, \(total.membershipChanges) membership changes, \
-      \(total.compactions) compactions, \(total.watchEvents) events on \(total.watchStreams) broken streams
+      \(total.compactions) compactions, \(total.watchEvents) events on \(total.watchStreams) broken streams, \
+      \(total.archivedFiles) files archived, \(total.restores) restores
       seeds \(first) to \(next - 1): \(done - UInt64(failures.count)) passed, \(failures.count) failed
       """)
     if total.undecided > 0 {

@@ -17,7 +17,9 @@ public struct Bucket: Sendable {
     static let firstPause: Duration = .milliseconds(250)
     /// Maximum pages and objects in one listing, so that a server that repeats itself can't cause an endless loop.
     static let pages: Int = 10_000
-    static let listedObjects: Int = 200_000
+    static let listedObjects: Int = 1_000_000
+    /// S3's limit for one request that deletes objects.
+    static let deletedObjects: Int = 1_000
     /// A rejected request is blamed on clock skew if the clocks differ by more than this. Servers tolerate 5 to 15
     /// minutes.
     static let skewSeconds: Int64 = 240
@@ -58,17 +60,41 @@ public struct Bucket: Sendable {
   }
 
   /// All objects whose keys have no further slash after `prefix`. Throws rather than returning a partial list.
-  public func list(prefix: String) async throws -> [Object] {
-    var request: S3Request = S3Request(method: "GET", query: ["list-type": "2", "delimiter": "/", "prefix": prefix])
+  ///
+  /// - Parameter start: if set, only the keys that sort after it.
+  public func list(prefix: String, after start: String? = nil) async throws -> [Object] {
     var objects: [String: Object] = [:]
-    for _ in 0..<Limits.pages where objects.count <= Limits.listedObjects {
-      let page: XMLText = try await client.send(request).xml
-      guard page.hasEnd(of: "ListBucketResult") else { throw Self.unexpected("a list of objects") }
+    try await forEachPage(prefix: prefix, after: start) { page in
       for entry in page.all("Contents") {
         guard let key = entry["Key"], key.hasPrefix(prefix), !key.hasSuffix("/") else { continue }
         objects[key] = Object(key: key, size: UInt64(entry["Size"] ?? "") ?? 0, modified: entry["LastModified"] ?? "")
       }
-      guard page["IsTruncated"] == "true" else { return objects.values.sorted { $0.key < $1.key } }
+      return objects.count
+    }
+    return objects.values.sorted { $0.key < $1.key }
+  }
+
+  /// The names of the folders right below `prefix`, without slashes.
+  public func folders(below prefix: String) async throws -> [String] {
+    var names: Set<String> = []
+    try await forEachPage(prefix: prefix, after: nil) { page in
+      for case let folder? in page.all("CommonPrefixes").map({ $0["Prefix"] }) where folder.hasPrefix(prefix) {
+        names.insert(folder.dropFirst(prefix.count).filter { $0 != "/" })
+      }
+      return names.count
+    }
+    return names.sorted()
+  }
+
+  /// - Parameter take: returns how many items it has collected so far.
+  private func forEachPage(prefix: String, after start: String?, take: (XMLText) -> Int) async throws {
+    var request: S3Request = S3Request(method: "GET", query: ["list-type": "2", "delimiter": "/", "prefix": prefix])
+    request.query["start-after"] = start
+    for _ in 0..<Limits.pages {
+      let page: XMLText = try await client.send(request).xml
+      guard page.hasEnd(of: "ListBucketResult") else { throw Self.unexpected("a list of objects") }
+      guard take(page) <= Limits.listedObjects else { break }
+      guard page["IsTruncated"] == "true" else { return }
       guard let token = page["NextContinuationToken"],
         request.query.updateValue(token, forKey: "continuation-token") != token
       else { throw Self.unexpected("a new token for the next page") }
@@ -78,6 +104,25 @@ public struct Bucket: Sendable {
 
   public func delete(_ key: String) async throws {
     do { try await client.send(S3Request(method: "DELETE", key: key)) } catch  where Self.isMissing(error) {}
+  }
+
+  /// Deletes many objects with few requests. One that can't be deleted doesn't keep the others.
+  public func delete(_ keys: [String]) async throws {
+    var refused: XMLText?
+    for start in stride(from: 0, to: keys.count, by: Limits.deletedObjects) {
+      let part: ArraySlice<String> = keys[start...].prefix(Limits.deletedObjects)
+      let objects: String = part.map { "<Object><Key>\(XMLText.escaped($0))</Key></Object>" }.joined()
+      let request: S3Request = S3Request(
+        method: "POST", query: ["delete": ""], headers: ["content-type": "application/xml"],
+        body: Data("<Delete><Quiet>true</Quiet>\(objects)</Delete>".utf8))
+      do {
+        let answer: XMLText = try await client.send(request).xml
+        refused = refused ?? answer.all("Error").first
+      } catch let error as S3Error where error.code == "NotImplemented" {
+        for key in part { try await delete(key) }
+      }
+    }
+    if let refused { throw S3Error(description: "the server refused some deletions: \(refused["Code"] ?? "")") }
   }
 
   /// Whether an error says that the object doesn't exist.

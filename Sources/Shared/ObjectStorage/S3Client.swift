@@ -53,7 +53,7 @@ final class S3Client: Sendable {
     let answer: Answer = try await exchange(
       request.signed(for: settings.url, region: settings.region, by: credentials, at: signedAt))
     // CompleteMultipartUpload sends its HTTP status first, and may then report an error in the body.
-    let failedLate: Bool = request.method == "POST" && answer.xml.hasEnd(of: "Error")
+    let failedLate: Bool = request.method == "POST" && request.query["delete"] == nil && answer.xml.hasEnd(of: "Error")
     if (200..<300).contains(answer.head.status), !failedLate { return answer }
     var error: S3Error = S3Error(
       answer.head, answer.xml, hiding: [credentials.secretKey, credentials.sessionToken].compactMap(\.self))

@@ -28,8 +28,10 @@ struct S3Request: Sendable {
     all["x-amz-date"] = stamp
     all["x-amz-content-sha256"] = bodyHash
     all["x-amz-security-token"] = credentials.sessionToken
-    // A bucket with object lock insists on it.
-    if method == "PUT" { all["content-md5"] = Data(Insecure.MD5.hash(data: body)).base64EncodedString() }
+    // A bucket with object lock insists on it, and so does every bucket for a list of objects to delete.
+    if method == "PUT" || query["delete"] != nil {
+      all["content-md5"] = Data(Insecure.MD5.hash(data: body)).base64EncodedString()
+    }
     let fields: [(name: String, value: String)] = all.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     let names: String = fields.map(\.name).joined(separator: ";")
     let path: String = bucket.path + Self.escaped(key).replacing("%2F", with: "/")

@@ -9,6 +9,10 @@ struct XMLText {
 
   private static let entities: [String: String] = ["amp": "&", "lt": "<", "gt": ">", "quot": "\"", "apos": "'"]
 
+  static func escaped(_ text: String) -> String {
+    text.replacing("&", with: "&amp;").replacing("<", with: "&lt;").replacing(">", with: "&gt;")
+  }
+
   func hasEnd(of name: String) -> Bool { raw.contains("</\(name)>") }
 
   /// The contents of all elements of a name, at any depth.

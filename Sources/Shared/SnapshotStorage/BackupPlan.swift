@@ -5,13 +5,13 @@ import Linux
 public struct BackupPlan: Sendable {
   /// The settings for uploading snapshots to a bucket.
   public struct Remote: Sendable {
-    let url: String
+    public let url: String
     /// Host and port, which `url` doesn't show.
     let server: String
     /// How many snapshots to keep in the bucket; nil means as many as are kept locally.
     let retention: Int?
     /// Reads the credentials and the key. It is called for each attempt, so that they can be replaced.
-    let open: @Sendable () throws -> SnapshotBucket
+    public let open: @Sendable () throws -> SnapshotBucket
 
     public init(url: String, server: String, retention: Int?, open: @escaping @Sendable () throws -> SnapshotBucket) {
       self.url = url

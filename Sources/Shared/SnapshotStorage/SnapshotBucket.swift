@@ -14,11 +14,11 @@ public struct SnapshotBucket: Sendable {
     public let created: String
   }
 
-  private let bucket: Bucket
+  let bucket: Bucket
   /// Empty, or ends with a slash.
-  private let folder: String
+  let folder: String
   /// The encryption key; nil if snapshots are stored unencrypted.
-  private let key: SnapshotKey?
+  let key: SnapshotKey?
   /// `s3://BUCKET/FOLDER/`.
   public let url: String
 
@@ -98,12 +98,18 @@ public struct SnapshotBucket: Sendable {
     let file: FileHandle = try FileHandle(forReadingFrom: URL(filePath: path))
     let size: Int = Int(try file.seekToEnd())
     try file.seek(toOffset: 0)
+    return try await send(size: size, as: name) { try file.read(upToCount: $0) }
+  }
+
+  /// - Parameter read: returns so many more of the plain bytes, and fewer only at their end.
+  /// - Returns: the digest of the plain bytes.
+  func send(size: Int, as name: String, read: (Int) throws -> Data?) async throws -> SHA256.Digest {
     var cipher: SnapshotCipher? = try key.map { try SnapshotCipher(key: $0, plainBytes: size) }
     var header: [UInt8]? = cipher?.header
     var digest: SHA256 = SHA256()
     try await bucket.upload(folder + name, size: cipher?.sealedBytes ?? size) {
       if let header = header.take() { return Data(header) }
-      guard let chunk = try file.read(upToCount: SnapshotCipher.chunkBytes), !chunk.isEmpty else { return nil }
+      guard let chunk = try read(SnapshotCipher.chunkBytes), !chunk.isEmpty else { return nil }
       digest.update(data: chunk)
       return try cipher?.seal(chunk) ?? chunk
     }

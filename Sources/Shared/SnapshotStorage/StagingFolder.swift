@@ -3,7 +3,7 @@ import Linux
 import Primitives
 
 /// A hidden folder of mode 0700 in which output is assembled before it is renamed into place.
-public struct StagingFolder {
+public struct StagingFolder: Sendable {
   public let path: String
   /// Held while the folder is in use: one whose lock is free was left by a process that died.
   private let lock: CInt

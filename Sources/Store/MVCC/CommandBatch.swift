@@ -13,7 +13,7 @@ import Primitives
 //
 //     header, 24 bytes
 //      0  u8   format version, 1
-//      1  u8   reserved, 0
+//      1  u8   flags; bit 0: the payload ends with a time
 //      2  u16  reserved, 0
 //      4  u32  number of commands
 //      8  u64  id of the member that proposed the batch
@@ -26,6 +26,9 @@ import Primitives
 //      6  u16  length of the extra bytes
 //      8       extra bytes, then the auth section (u64 auth revision, u16 length of the user's name,
 //              the name), then the body: the client's request
+//
+//     time, 8 bytes, only in a cluster that archives its changes
+//      0  i64  microseconds since 1970 on the leader's clock, when it proposed the batch
 //
 // What the extra bytes and the body of each kind are, `CommandKind` says.
 
@@ -61,6 +64,9 @@ public enum CommandBatch {
   public static let formatVersion: UInt8 = 1
   public static let headerSize = 24
   public static let commandHeaderSize = 8
+  public static let timeSize: Int = 8
+  /// The bit of the header's flags that says that the payload ends with a time.
+  static let timeFlag: UInt8 = 1
 
   /// The first 24 bytes of a payload.
   public struct Header: Hashable, Sendable {
@@ -203,10 +209,14 @@ public struct CommandBatchReader {
   public init(_ payload: UnsafeRawBufferPointer) throws(ByteReaderError) {
     reader = ByteReader(payload)
     let version = try reader.read(UInt8.self)
-    let reserved = try reader.read(UInt8.self)
-    let reserved2 = try reader.read(UInt16.self)
-    guard version == CommandBatch.formatVersion, reserved == 0, reserved2 == 0 else {
+    let flags = try reader.read(UInt8.self)
+    let reserved = try reader.read(UInt16.self)
+    guard version == CommandBatch.formatVersion, flags <= CommandBatch.timeFlag, reserved == 0 else {
       throw ByteReaderError(.outOfRange, offset: 0)
+    }
+    if flags != 0 {
+      reader = ByteReader(UnsafeRawBufferPointer(rebasing: payload.dropLast(CommandBatch.timeSize)))
+      try reader.skip(4)
     }
     remaining = try reader.read()
     header = CommandBatch.Header(

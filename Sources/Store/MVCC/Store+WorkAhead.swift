@@ -118,7 +118,7 @@ extension CommandBatch {
     return leases
   }
 
-  fileprivate static func endedLeases(_ kind: CommandKind, _ body: UnsafeRawBufferPointer) -> [LeaseID] {
+  static func endedLeases(_ kind: CommandKind, _ body: UnsafeRawBufferPointer) -> [LeaseID] {
     if kind == .leaseRevoke, let request = try? LeaseRevokeRequest(body) { return [LeaseID(request.id)] }
     // The leader's term and the number of leases come before their ids.
     var reader: ByteReader = ByteReader(body)
@@ -129,7 +129,7 @@ extension CommandBatch {
   }
 
   @inline(__always)
-  fileprivate static func forEachCommand(in payload: [UInt8], _ body: (Command) -> Void) {
+  static func forEachCommand(in payload: [UInt8], _ body: (Command) -> Void) {
     payload.withUnsafeBytes { bytes in
       guard var reader = try? CommandBatchReader(bytes) else { return }
       while let command = try? reader.next() { body(command) }

@@ -33,6 +33,7 @@ public struct MemberServer {
     self.configuration.warnings += try configuration.checkURLs()
     self.configuration.replica.name = configuration.name
     self.configuration.replica.clientURLs = configuration.advertisedClients
+    self.configuration.replica.keepsLogForArchive = configuration.archive != nil
     self.log = log
   }
 
@@ -93,6 +94,9 @@ public struct MemberServer {
       try leaveOthersBehind(&recovered, identity, disk)
     }
     let move = try StoreMove(configuration, isNew: recovered.isNew, log: log)
+    // A new store's archive should have its first write. The first writes of `martlet up` are its own.
+    let waitsForArchive: Bool =
+      recovered.isNew && !configuration.joinsExisting && configuration.archive?.attachments == nil
     let roster = recovered.roster
     guard !roster.removed.contains(identity.member) else {
       throw StartFailure(cause: ReplicaFailure.removed)
@@ -181,6 +185,7 @@ public struct MemberServer {
     settings.protectedPrefixes = configuration.security.protectedPrefixes
     settings.addMetrics = { [directory = configuration.dataDirectory] in
       BackupStatus.addMetrics(of: directory, to: &$0)
+      ArchiveStatus.addMetrics(of: directory, to: &$0)
       history.addMetrics(to: &$0)
     }
     let server = try await EtcdListener(
@@ -208,10 +213,12 @@ public struct MemberServer {
     }
     if !move.followsEtcd { try await listen() }
 
+    let archives: MemberArchives = MemberArchives(configuration, replica: replica, log: log)
     let announcement = Task {
       do {
         try await Readiness.announce(replica, log: log) {
           try await move.waitForCutOver(replica, listen: listen)
+          if waitsForArchive { await archives.waitUntilBegun() }
           server.serve()
         }
       } catch {
@@ -233,6 +240,7 @@ public struct MemberServer {
     }
     if failure == nil { await handOverLeadership(replica) }
     await server.shutdown()
+    await archives.stop(flushes: failure == nil)
     await network.stop()
     replica.stop()
     await backups.value

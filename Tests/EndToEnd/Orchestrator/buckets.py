@@ -377,12 +377,18 @@ class Cases:
         run(MARTLET, "up", "--data-dir=worker", *join, *bucket(self.weed, "worker"), ENCRYPTED, fails="no effect on a worker")
 
 
-def main():
+def main(suite):
+    with tempfile.TemporaryDirectory() as scratch:
+        os.chdir(scratch)
+        return run_cases(suite)
+
+
+def run_cases(suite):
     Path("key").write_bytes(base64.b64encode(KEY) + b"\n")
     weed = Seaweed(WEED, Path.cwd())
     try:
-        cases = Cases(weed)
-        names = sys.argv[4:] or [name for name in vars(Cases) if name.startswith("test_")]
+        cases = suite(weed)
+        names = sys.argv[4:] or [name for name in vars(suite) if name.startswith("test_")]
         with concurrent.futures.ThreadPoolExecutor(6) as pool:
             outcomes = [pool.submit(getattr(cases, name)) for name in names]
         failures = [each.exception() for each in outcomes if each.exception()]
@@ -399,6 +405,4 @@ def main():
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as scratch:
-        os.chdir(scratch)
-        sys.exit(main())
+    sys.exit(main(Cases))

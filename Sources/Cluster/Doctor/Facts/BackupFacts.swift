@@ -7,8 +7,37 @@ struct BackupFacts {
   var isWorker: Bool
   /// Seconds since 1970.
   var now: Int64
+  var archives: [ArchiveStatus] = []
 
   var findings: [Finding] {
+    (status == nil && !archives.isEmpty ? [] : snapshotFindings) + (isWorker ? [] : archives.flatMap(findings))
+  }
+
+  private func findings(of archive: ArchiveStatus) -> [Finding] {
+    var found: [Finding] = []
+    if archive.waitsForUpgrade {
+      found.append(.skipped("ArchivePending", archive.summary(at: now), remedy: "upgrade the store's other members"))
+    }
+    if let error = archive.error {
+      found.append(.warning("ArchiveFailed", error, remedy: "fix this error; the member keeps trying"))
+    }
+    if archive.isOverdue(at: now) {
+      found.append(
+        .failure(
+          "ArchiveOverdue", "the archive has fallen behind: \(archive.summary(at: now))",
+          remedy: "check that the store runs and has a quorum, and read its log"))
+    }
+    if let gap = archive.gap {
+      let times: String = "from \(CivilTime.text(of: gap.from)) to \(CivilTime.text(of: gap.to))"
+      found.append(
+        .warning(
+          "ArchiveGap", "\(archive.destination) lacks the changes \(times)",
+          remedy: "for those times, use another machine's archive; this warning ends when the gap expires"))
+    }
+    return found.orOK(archive.summary(at: now))
+  }
+
+  private var snapshotFindings: [Finding] {
     var found: [Finding] = []
     if isWorker { return found.orOK("a worker has nothing to back up") }
     guard let status else {

@@ -7,6 +7,6 @@ extension Installation {
     let isScheduled: Bool = try Self.isPresent("\(directory)/\(BackupStatus.fileName)")
     return try BackupFacts(
       status: isScheduled ? BackupStatus.read(in: directory) : nil, isWorker: state.get()?.workerOf != nil,
-      now: SnapshotSchedule.now)
+      now: SnapshotSchedule.now, archives: ArchiveStatus.read(in: directory))
   }
 }

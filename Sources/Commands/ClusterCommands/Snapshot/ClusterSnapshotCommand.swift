@@ -8,6 +8,7 @@ import KubeClient
 import Linux
 import Primitives
 import SnapshotStorage
+import StoreMember
 import Supervisor
 
 /// `martlet snapshot`: backups of a whole cluster.
@@ -17,11 +18,12 @@ struct ClusterSnapshotCommand: ParsableCommand {
     discussion: """
       A snapshot is one tar file with all objects and the cluster's keys: keep it secret, and keep a copy elsewhere, as \
       --s3 does. Volume data is not included. 'martlet up' takes a snapshot every twelve hours on each control-plane \
-      machine.
+      machine, and archives every change in between.
 
         martlet snapshot save
         martlet snapshot list
         martlet snapshot restore FILE     on a fresh machine, or after 'martlet down'
+        martlet snapshot restore --to-time 2027-01-31T14:05:00Z
         martlet up
       """,
     subcommands: [Save.self, List.self, Restore.self, SnapshotScheduleCommand.self])
@@ -68,13 +70,16 @@ struct ClusterSnapshotCommand: ParsableCommand {
   struct List: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
       commandName: "list",
-      abstract: "List this machine's snapshots, oldest first, and verify each; with --s3, list the bucket.",
+      abstract: "List and verify this machine's snapshots and the spans of its archive; with --s3, list the bucket.",
       aliases: ["ls"])
 
     @OptionGroup var place: SnapshotPlace
 
     @Option(name: [.short, .long], help: "Output format: table or json.")
     var output = "table"
+
+    @Flag(help: "List only the archive's spans. JSON has them only with this flag.")
+    var archive: Bool = false
 
     private struct Row: Encodable {
       var name: String
@@ -90,7 +95,13 @@ struct ClusterSnapshotCommand: ParsableCommand {
       guard ["table", "json"].contains(output) else {
         throw UsageFailure("--output must be table or json, not '\(output)'")
       }
+      if archive { return try await place.archive().printSpans(asJSON: output == "json") }
       if try place.s3.isOn() { return try await place.bucketFlags().printList(format: output) }
+      try printSnapshots()
+      if output == "table", Disk.exists(place.folder) { try await place.archive().printSpans(asJSON: false) }
+    }
+
+    private func printSnapshots() throws {
       let rows = try names().map(row).sorted { ($0.created ?? "", $0.name) < ($1.created ?? "", $1.name) }
       if output == "json" {
         let encoder = JSONEncoder()
@@ -133,7 +144,8 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
   struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      commandName: "restore", abstract: "Restore a cluster from a snapshot, with this machine as its first member.",
+      commandName: "restore",
+      abstract: "Restore a cluster from a snapshot or to a point in time, with this machine as its first member.",
       discussion: """
         Stop all machines of the old cluster first. The file is verified before anything changes, and existing data is \
         moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and the other machines rejoin it. A \
@@ -141,7 +153,9 @@ struct ClusterSnapshotCommand: ParsableCommand {
         """)
 
     @Argument(help: "The snapshot: a path, or a name in the snapshot directory; with --s3, a name in the bucket.")
-    var file: String
+    var file: String?
+
+    @OptionGroup(title: "From the archive of changes, in place of a file") var point: RestorePointFlags
 
     @OptionGroup var place: SnapshotPlace
 
@@ -164,12 +178,7 @@ struct ClusterSnapshotCommand: ParsableCommand {
       }
       let directory = place.dataDirectory
       let restore: ClusterRestore = ClusterRestore(directory: directory, storePorts: ports, bump: bumpRevision)
-      let snapshot: String = try place.s3.arguments.isEmpty && !file.hasPrefix("s3://") ? localPath() : file
-      // Check before the download, so that the user doesn't wait for it only to get this error.
-      try restore.checkNothingRuns()
-      let outcome = try await place.bucketFlags().withPlainFile(snapshot, in: directory) {
-        try restore.run(from: NodeFiles.absolute($0))
-      }
+      let outcome: (revision: Int64, aside: String?) = try await perform(restore)
       print("Restored \(directory) at revision \(outcome.revision).")
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
       let service = directory == SystemService.dataDirectory ? " --service" : ""
@@ -182,21 +191,17 @@ struct ClusterSnapshotCommand: ParsableCommand {
         """)
     }
 
-    private func localPath() throws -> String {
-      let given = NodeFiles.absolute(file)
-      let candidates: [String] = [given, "\(place.folder)/\(file)"]
-      let path: String = candidates.first { access($0, F_OK) == 0 } ?? given
-      guard access(path, R_OK) == 0 else { throw StartFailure("cannot read \(path): \(errorText(errno))") }
-      guard fileType(path) == .typeRegular else {
-        throw StartFailure("\(path) is not a snapshot: it is not a regular file")
+    private func perform(_ restore: ClusterRestore) async throws -> (revision: Int64, aside: String?) {
+      if let target = try point.target(file: file) {
+        try restore.checkNothingRuns()
+        return try await point.withSnapshot(at: target, of: place.archive(), in: restore.directory, restore.run)
       }
-      return path
+      let snapshot: String = try place.snapshot(named: file ?? "")
+      // Check before the download, so that the user doesn't wait for it only to get this error.
+      try restore.checkNothingRuns()
+      return try await place.bucketFlags().withPlainFile(snapshot, in: restore.directory) {
+        try restore.run(from: NodeFiles.absolute($0))
+      }
     }
   }
-}
-
-/// The type of the file at a path, following symbolic links; nil if there is no file.
-private func fileType(_ path: String) -> FileAttributeType? {
-  let resolved = URL(filePath: path).resolvingSymlinksInPath().path
-  return (try? FileManager.default.attributesOfItem(atPath: resolved))?[.type] as? FileAttributeType
 }

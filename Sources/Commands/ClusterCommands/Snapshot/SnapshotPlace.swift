@@ -6,6 +6,7 @@ import Foundation
 import Linux
 import Machines
 import Primitives
+import StoreMember
 import Supervisor
 
 /// Where a machine's data and its snapshots are: flags of every `martlet snapshot` command.
@@ -43,6 +44,21 @@ struct SnapshotPlace: ParsableArguments {
     }
   }
 
+  /// The path of a snapshot that is given as a path or by its name in `folder`. A name in a bucket stays as it is.
+  func snapshot(named file: String) throws -> String {
+    guard s3.arguments.isEmpty, !file.hasPrefix("s3://") else { return file }
+    let given: String = NodeFiles.absolute(file)
+    let path: String = [given, "\(folder)/\(file)"].first { access($0, F_OK) == 0 } ?? given
+    guard access(path, R_OK) == 0 else { throw StartFailure("cannot read \(path): \(errorText(errno))") }
+    guard fileType(path) == .typeRegular else {
+      throw StartFailure("\(path) is not a snapshot: it is not a regular file")
+    }
+    return path
+  }
+
+  /// The archive of changes in the bucket or in the snapshot directory.
+  func archive() async throws -> ArchiveSource { try await bucketFlags().archive(orIn: folder) }
+
   /// Makes the given flags the defaults of `bucketFlags`.
   func noteBucket() throws {
     if s3.etcdS3 {
@@ -76,4 +92,10 @@ struct SnapshotPlace: ParsableArguments {
     let name = (machine ?? Machine.hostname).lowercased().replacingOccurrences(of: "/", with: "-")
     return SnapshotSaver(dataDirectory: dataDirectory, endpoints: urls, machine: name)
   }
+}
+
+/// The type of the file at a path, following symbolic links; nil if there is no file.
+func fileType(_ path: String) -> FileAttributeType? {
+  let resolved = URL(filePath: path).resolvingSymlinksInPath().path
+  return (try? FileManager.default.attributesOfItem(atPath: resolved))?[.type] as? FileAttributeType
 }

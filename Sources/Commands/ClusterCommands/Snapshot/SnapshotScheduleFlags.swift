@@ -1,4 +1,5 @@
 import ArgumentParser
+import Backup
 import EtcdTools
 import Foundation
 import Linux
@@ -16,8 +17,13 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("The snapshot directory (default: DATA-DIR/snapshots).", valueName: "dir"))
   var etcdSnapshotDir: String?
 
-  @Flag(help: "Disable scheduled snapshots.")
+  @Flag(help: "Disable scheduled snapshots, and the archive of changes.")
   var etcdDisableSnapshots = false
+
+  @Flag(help: "Don't archive changes between the snapshots.")
+  var etcdDisableArchive: Bool = false
+
+  @OptionGroup var archive: ArchiveFlags
 
   @Option(
     help: .init(
@@ -29,10 +35,13 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
   func validate() throws {
     do {
       _ = try SnapshotSchedule(etcdSnapshotScheduleCron, flag: "--etcd-snapshot-schedule-cron")
-      _ = try s3.remote(retention: etcdS3Retention)
+      _ = try archive.plan(folder: "", remote: s3.remote(retention: etcdS3Retention))
     } catch { throw ValidationError("\(error)") }
     if s3.etcdS3, etcdDisableSnapshots {
       throw ValidationError("--etcd-disable-snapshots can't be combined with --etcd-s3")
+    }
+    if etcdDisableSnapshots || etcdDisableArchive, let flag = archive.arguments.first {
+      throw ValidationError("\(flag.prefix { $0 != "=" }) has no effect while the archive is disabled")
     }
     guard etcdSnapshotRetention >= 0 else { throw ValidationError("--etcd-snapshot-retention must not be negative") }
   }
@@ -44,6 +53,16 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
     return remote + [
       "--cron=\(etcdSnapshotScheduleCron)", "--retention=\(etcdSnapshotRetention)",
     ] + ((etcdSnapshotDir?.nilIfEmpty).map { ["--dir=\(NodeFiles.absolute($0))"] } ?? [])
+  }
+
+  /// The flags with which the store's members archive their changes, and the cluster's keys with them.
+  func archiveFlags(dataDirectory: String) -> [String] {
+    guard !etcdDisableSnapshots, !etcdDisableArchive else { return [] }
+    let folder: String = (etcdSnapshotDir?.nilIfEmpty).map(NodeFiles.absolute) ?? dataDirectory + "/snapshots"
+    return [
+      "--etcd-archive", "--etcd-snapshot-dir=\(folder)", "--etcd-archive-cluster-dir=\(dataDirectory)",
+      "--etcd-archive-cluster-files=\(ClusterRestore.archivedFiles.joined(separator: ","))",
+    ] + archive.arguments + s3.arguments
   }
 
   /// Reports missing credentials or a bad key before any part starts.

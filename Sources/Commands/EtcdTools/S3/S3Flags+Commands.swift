@@ -2,9 +2,18 @@ import Diagnostics
 import Foundation
 import Primitives
 import SnapshotStorage
+import StoreMember
 
 /// What the snapshot commands of the store and of the cluster share.
 extension S3Flags {
+  /// The archive in the bucket, or else the one in `directory`.
+  public func archive(orIn directory: String?) async throws -> ArchiveSource {
+    if try isOn() { return try await ArchiveSource(bucket: open()) }
+    guard let directory else { throw UsageFailure("name the archive with --dir, or its bucket with --etcd-s3") }
+    return try ArchiveSource(directory: directory)
+  }
+
+  /// Lists the snapshots in the bucket. A table is followed by the archive's spans.
   public func printList(format: String) async throws {
     guard ["table", "json"].contains(format) else {
       throw UsageFailure("the format must be table or json, not '\(format)'")
@@ -17,9 +26,10 @@ extension S3Flags {
       encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
       return CtlOutput.line(String(decoding: try encoder.encode(entries), as: UTF8.self))
     }
-    guard !entries.isEmpty else { return CtlOutput.complain("No snapshots in \(bucket.url).") }
+    if entries.isEmpty { CtlOutput.complain("No snapshots in \(bucket.url).") }
     let rows: [[String]] = entries.map { [$0.created, GoText.size($0.size), $0.name].map(LogLines.escaped) }
-    CtlOutput.line(TextTable(titles: ["created", "size", "name"], rows: rows).text)
+    if !rows.isEmpty { CtlOutput.line(TextTable(titles: ["created", "size", "name"], rows: rows).text) }
+    try await ArchiveSource(bucket: bucket).printSpans(asJSON: false)
   }
 
   /// Calls `body` with the path of a plain snapshot, which is downloaded and decrypted first where it must be.

@@ -72,9 +72,9 @@ public struct S3Flags: ParsableArguments, Sendable {
     [.customLong("etcd-s3" + ending), .customLong("s3" + ending)]
   }
 
-  /// Rewrites `--etcd-s3=true` and the like, which k3s takes, for `martlet up` and `martlet snapshot`.
+  /// Rewrites `--etcd-s3=true` and the like, which k3s takes, for the cluster's commands.
   public static func normalise(_ arguments: [String]) -> [String] {
-    guard arguments.first == "up" || arguments.first == "snapshot" else { return arguments }
+    guard ["up", "snapshot", "get", "history", "undelete"].contains(arguments.first) else { return arguments }
     var result: [String] = arguments
     for ending in ["", "-insecure", "-skip-ssl-verify", "-unencrypted"] {
       let names: [String] = ["--etcd-s3\(ending)", "--s3\(ending)"]

@@ -1,3 +1,4 @@
+import Archive
 import ArgumentParser
 import Diagnostics
 import EtcdStorage
@@ -41,14 +42,30 @@ struct SnapshotTool: ParsableCommand {
 
   struct List: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-      commandName: "list", abstract: "List the snapshots in a bucket, oldest first.", aliases: ["ls"])
+      commandName: "list", abstract: "List the snapshots in a bucket, oldest first, and the spans of an archive.",
+      aliases: ["ls"])
 
     @Option(name: [.short, .long], help: "table or json.")
     var writeOut: String = "table"
 
+    @Option(help: "List and verify the archive in this snapshot directory, instead of a bucket.")
+    var dir: String?
+
+    @Flag(help: "List only the archive's spans. JSON has them only with this flag, or with --dir.")
+    var archive: Bool = false
+
     @OptionGroup(title: "S3") var s3: S3Flags
 
-    func run() async throws { try await s3.printList(format: writeOut) }
+    func run() async throws {
+      guard dir != nil || archive else { return try await s3.printList(format: writeOut) }
+      guard ["table", "json"].contains(writeOut) else {
+        throw UsageFailure("the format must be table or json, not '\(writeOut)'")
+      }
+      guard dir == nil || !s3.etcdS3 else { throw UsageFailure("give either --dir or --etcd-s3") }
+      let source: ArchiveSource = try await s3.archive(orIn: dir)
+      if source.catalogs.isEmpty { CtlOutput.complain("No archived changes in \(source.name).") }
+      try source.printSpans(asJSON: writeOut == "json")
+    }
   }
 
   struct Status: AsyncParsableCommand {
@@ -112,7 +129,8 @@ struct SnapshotTool: ParsableCommand {
 
   struct Restore: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      commandName: "restore", abstract: "Create the data directory of a new cluster's member from a snapshot.",
+      commandName: "restore",
+      abstract: "Create the data directory of a new cluster's member from a snapshot or an archive.",
       discussion: """
         Every member of the new cluster is restored from the same file, each with its own name and peer URL and all \
         with the same --initial-cluster. By default the revision is increased, and all earlier ones are compacted: \
@@ -121,7 +139,12 @@ struct SnapshotTool: ParsableCommand {
         """)
 
     @Argument(help: "The snapshot file; with --s3, its name in the bucket.")
-    var file: String
+    var file: String?
+
+    @OptionGroup(title: "From the archive of changes, in place of a file") var point: RestorePointFlags
+
+    @Option(help: "The snapshot directory with the archive, unless that is in a bucket.")
+    var dir: String?
 
     @OptionGroup(title: "Member")
     var member: FoundingMember
@@ -146,14 +169,23 @@ struct SnapshotTool: ParsableCommand {
         throw UsageFailure(
           "--no-mark-compacted needs --bump-revision 0: the skipped revisions have no history")
       }
+      let target: ArchiveTarget? = try point.target(file: file)
+      guard dir == nil || target != nil && !s3.etcdS3 else {
+        throw UsageFailure("--dir can't be combined with a snapshot or --etcd-s3")
+      }
       let place = try member.place()
       // The data's disk has room for a snapshot, while the temporary directory may be in memory.
       let parent: String = URL(filePath: place.directory).deletingLastPathComponent().path
       let scratch: String = access(parent, W_OK) == 0 ? parent : FileManager.default.temporaryDirectory.path
-      try await s3.withPlainFile(file, in: scratch) { try restore($0, at: place) }
+      guard let target else {
+        return try await s3.withPlainFile(file ?? "", in: scratch) { try restore($0, at: place) }
+      }
+      try await point.withSnapshot(at: target, of: s3.archive(orIn: dir), in: scratch) { path, _ in
+        try restore(path, named: "\(target)", at: place)
+      }
     }
 
-    private func restore(_ file: String, at place: FoundingMember.Place) throws {
+    private func restore(_ file: String, named name: String? = nil, at place: FoundingMember.Place) throws {
       // A member's own snapshot has checksums inside, which reading it verifies.
       if (try? SnapshotRestore.isOwnFile(file, fileSystem: LinuxFileSystem())) != true {
         try ClientSnapshotFile(file).verify(skipsHashCheck: skipHashCheck)
@@ -166,7 +198,7 @@ struct SnapshotTool: ParsableCommand {
         try place.settle()
         print("restored \(place.directory) at revision \(revision)")
       } catch {
-        throw StartFailure("cannot restore \(file)", cause: error)
+        throw StartFailure("cannot restore \(name ?? file)", cause: error)
       }
     }
   }

@@ -54,13 +54,17 @@ public struct Verdict: Sendable {
     return problems
   }
 
-  /// - Parameter backups: `destination`, `lastSuccess`, `due`, `overdue` and `error`; null without a schedule.
+  /// - Parameter backups: `destination`, `lastSuccess`, `due`, `overdue`, `error` and `archives`, which have the last
+  ///   two as well; null without a schedule.
   public mutating func add(backups: Value) {
     document["backups"] = backups.isNull ? ["scheduled": false] : backups
     if backups["overdue"] == true {
       failures.append("A backup is overdue")
     } else if !backups["error"].isNull {
       failures.append("The last backup failed")
+    }
+    if backups["archives"].elements.contains(where: { $0["overdue"] == true || !$0["error"].isNull }) {
+      failures.append("Changes are not being archived")
     }
   }
 

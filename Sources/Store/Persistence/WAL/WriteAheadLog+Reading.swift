@@ -8,6 +8,13 @@ public struct LogReadJob: Sendable {
   public let range: ClosedRange<LogIndex>
   let maxBytes: Int
   let extents: [WriteAheadLog.Extent]
+
+  /// Reads and decodes the entries on the calling thread. Blocks.
+  ///
+  /// - Throws: `corrupt` or `missing` too if the log has released the entries meanwhile.
+  public func entries(on fileSystem: any FileSystem) throws(PersistenceError) -> [Entry] {
+    try WriteAheadLog.decode(self, job.perform(on: fileSystem))
+  }
 }
 
 extension WriteAheadLog {
@@ -63,7 +70,7 @@ extension WriteAheadLog {
     }
   }
 
-  private static func decode(
+  fileprivate static func decode(
     _ read: LogReadJob, _ result: DiskResult
   ) throws(PersistenceError) -> [Entry] {
     let answers = try result.outcome.get()

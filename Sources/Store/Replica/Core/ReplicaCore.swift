@@ -414,6 +414,7 @@ public struct ReplicaCore {
     status.quotaBytes = settings.quotaBytes
     status.featureLevel = cluster.level
     status.releases = cluster.releases
+    status.history = cluster.history
     status.counters = counters
     status.counters.operations = store.counts
     status.counters.proposalsPending = UInt64(proposals.waitingCommands)

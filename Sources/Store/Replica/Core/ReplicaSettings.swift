@@ -9,6 +9,8 @@ public struct ReplicaSettings: Sendable {
   public var electionTimeout = Duration.milliseconds(1000)
   /// How often a snapshot is taken, in log entries; nil lets the size of the log decide.
   public var snapshotCount: UInt64?
+  /// Whether `keptLogBytes` stay behind a snapshot whatever `snapshotCount` says: the log is the archive's backlog.
+  public var keepsLogForArchive: Bool = false
   public var name = "default"
   public var clientURLs: [String] = []
   /// The release that this member runs, for others to know; empty for none.

@@ -22,6 +22,9 @@ public enum ClusterCommand: Sendable, Equatable {
   case tellRelease(MemberRelease)
   /// All members know this level: what it added may be used from here on.
   case setLevel(FeatureLevel)
+  /// Gives the cluster's log a new id in archives, unless another member has replaced the former id first. Zero stands
+  /// for no id. From level 7 on.
+  case setHistory(UInt64, replacing: UInt64)
 
   /// Tells these entries from `CommandBatch`es, whose first byte is their format version, 1.
   static let marker: UInt8 = 2
@@ -36,6 +39,7 @@ public enum ClusterCommand: Sendable, Equatable {
     case announceLevels = 7
     case setLevel = 8
     case tellRelease = 9
+    case setHistory = 10
   }
 
   func encode() -> [UInt8] {
@@ -78,6 +82,10 @@ public enum ClusterCommand: Sendable, Equatable {
       bytes.append(Kind.tellRelease.rawValue)
       bytes.append(littleEndian: told.member.rawValue)
       bytes.append(string: told.release)
+    case .setHistory(let id, let former):
+      bytes.append(Kind.setHistory.rawValue)
+      bytes.append(littleEndian: id)
+      bytes.append(littleEndian: former)
     }
     return bytes
   }
@@ -124,6 +132,7 @@ public enum ClusterCommand: Sendable, Equatable {
     case .tellRelease:
       return .tellRelease(
         MemberRelease(member: NodeID(try reader.read()), release: try reader.readString()))
+    case .setHistory: return .setHistory(try reader.read(), replacing: try reader.read())
     case nil: return nil
     }
   }

@@ -34,6 +34,7 @@ import Primitives
 // | 4 | what a follower hands to the leader names the term |
 // | 5 | the leader tells followers what is committed once they have it on disk |
 // | 6 | the commands of a move from a running etcd, and its state in snapshots |
+// | 7 | the archive's history id, in the log and in snapshots; the leader's time in batches of commands |
 
 /// What the members of a cluster agree on. See the essay above.
 public struct FeatureLevel: RawRepresentable, Hashable, Comparable, Sendable,
@@ -53,8 +54,10 @@ public struct FeatureLevel: RawRepresentable, Hashable, Comparable, Sendable,
   static let promisedCommits = FeatureLevel(5)
   /// From which on a cluster may follow an etcd.
   public static let move = FeatureLevel(6)
+  /// The first level at which a cluster can archive its changes.
+  public static let archive: FeatureLevel = FeatureLevel(7)
   /// The newest that this release knows.
-  public static let newest = FeatureLevel(6)
+  public static let newest = FeatureLevel(7)
   /// All that this release knows.
   public static let known = first...newest
 

@@ -105,6 +105,7 @@ public struct LoggedEntry: Sendable, Hashable {
     case .tellRelease(let told):
       add("tell-release", [("member", .id(told.member.rawValue)), ("release", .text(told.release))])
     case .setLevel(let level): add("set-level", [("level", .number(Int64(level.rawValue)))])
+    case .setHistory(let id, let former): add("set-history", [("history", .id(id)), ("replacing", .id(former))])
     }
   }
 

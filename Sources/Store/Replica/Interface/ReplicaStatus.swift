@@ -43,6 +43,8 @@ public struct ReplicaStatus: Sendable {
   public var featureLevel = FeatureLevel.first
   /// Which releases the members run, as far as they have told; sorted by member.
   public var releases: [MemberRelease] = []
+  /// The id of the cluster's log in archives; zero if it has none.
+  public var history: UInt64 = 0
   public var counters = Counters()
 
   /// Bytes that the state may still grow by.

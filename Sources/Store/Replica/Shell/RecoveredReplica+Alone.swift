@@ -44,6 +44,8 @@ extension RecoveredReplica {
     if known.member(identity.member)?.isLearner == true {
       contexts.append(ClusterCommand.promoteMember(identity.member).encode())
     }
+    // The others may have archived entries that this member lacks.
+    if known.history != 0 { contexts.append(ClusterCommand.setHistory(0, replacing: known.history).encode()) }
     if contexts.isEmpty { contexts = [[]] }
     // A term of its own: nobody else has ever been, or voted, in it with this log.
     let term = Term(max(raftStart.hardState.term, wal.lastTerm).rawValue + 1)

@@ -33,6 +33,7 @@ public final class ReplicaService: PeerReceiver {
     case removedFromCluster
     case handOverLeadership
     case exportSnapshot(token: UInt64, sink: any ReplySink)
+    indirect case visit(@Sendable (inout ReplicaCore) -> Void, refused: @Sendable () -> Void)
     case peer([PeerMessage], from: NodeID)
     case connectionLost(NodeID)
     case logWritten(DiskTicket)
@@ -115,6 +116,13 @@ public final class ReplicaService: PeerReceiver {
   /// The clock that the member runs on; what `ReplicaCore.init` takes as `now`.
   public static var now: Instant { MonotonicClock.now }
 
+  /// Microseconds since 1970, at least one.
+  public static var wallClock: Int64 {
+    var time: timespec = timespec()
+    clock_gettime(CLOCK_REALTIME, &time)
+    return max(Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1_000, 1)
+  }
+
   // MARK: Reading without the writer
 
   /// The published root: everything this member has applied and told of.
@@ -195,6 +203,12 @@ public final class ReplicaService: PeerReceiver {
     ask(.exportSnapshot(token: token, sink: sink), token: token, sink: sink)
   }
 
+  /// Calls `body` with the core before its next pump, or `refused` if the member has stopped. Writes wait for `body`,
+  /// so it must not block.
+  public func visit(_ body: @escaping @Sendable (inout ReplicaCore) -> Void, refused: @escaping @Sendable () -> Void) {
+    if !append(.visit(body, refused: refused)) { refused() }
+  }
+
   private func ask(_ item: Item, token: UInt64, sink: any ReplySink) {
     if !append(item) { sink.deliver([Reply(token: token, outcome: .failed(.stopped))]) }
   }
@@ -252,6 +266,7 @@ public final class ReplicaService: PeerReceiver {
     }
     published.reclaim()
     var start = MonotonicClock.now
+    core.value.setWallClock(Self.wallClock)
     core.value.advance(to: start)
     for item in items { handle(item, &core.value) }
     if core.value.snapshots.isLoadDue {
@@ -324,6 +339,7 @@ public final class ReplicaService: PeerReceiver {
     case .removedFromCluster: core.removedFromCluster()
     case .handOverLeadership: core.handOverLeadership()
     case .exportSnapshot(let token, let sink): core.exportSnapshot(token: token, sink: sink)
+    case .visit(let body, _): body(&core)
     case .peer(let messages, let peer):
       for message in messages { core.receive(message, from: peer) }
     case .connectionLost(let peer): core.connectionLost(to: peer)
@@ -367,6 +383,7 @@ public final class ReplicaService: PeerReceiver {
         .progress(let token, let sink), .lease(_, _, let token, let sink), .leaseList(let token, let sink),
         .change(_, let token, let sink), .exportSnapshot(let token, let sink):
         sink.deliver([Reply(token: token, outcome: .failed(.stopped))])
+      case .visit(_, let refused): refused()
       case .cancelWatch, .transferLeadership, .handOverLeadership, .removedFromCluster, .peer, .connectionLost,
         .logWritten, .logFailed, .background:
         break

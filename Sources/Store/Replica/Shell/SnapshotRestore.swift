@@ -45,7 +45,7 @@ public enum SnapshotRestore {
   /// Reads what a member wrote for a client, or for itself. Blocks.
   ///
   /// - Throws: `PersistenceError`, `SnapshotError`, `BoltError` or `EtcdBackendError`, saying what is wrong with it.
-  private static func load(_ path: String, within memory: StoreMemory?, fileSystem: any FileSystem) throws -> Store {
+  public static func load(_ path: String, within memory: StoreMemory?, fileSystem: any FileSystem) throws -> Store {
     if try isOwnFile(path, fileSystem: fileSystem) {
       let reader = try SnapshotReader(path: path, clusterID: nil, fileSystem: fileSystem)
       return try SnapshotContent.load(reader, within: memory).store

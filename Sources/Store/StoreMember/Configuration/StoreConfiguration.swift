@@ -45,6 +45,8 @@ public struct StoreConfiguration: Sendable {
   public var moveSource: (@Sendable () throws -> MessageClient.Settings)?
   /// Nil where the member takes no scheduled snapshots.
   public var backups: BackupPlan?
+  /// Nil where the member archives no changes.
+  public var archive: ArchivePlan?
   /// Configuration problems that should be fixed but don't prevent a start.
   public var warnings: [String] = []
 

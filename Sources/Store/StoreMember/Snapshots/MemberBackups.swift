@@ -12,21 +12,15 @@ struct MemberBackups: BackupSource {
   let dataDirectory: String
   var idDirectory: String { dataDirectory }
 
-  private final class Sink: ReplySink {
-    let replies: AsyncStream<Reply>.Continuation
-    init(_ replies: AsyncStream<Reply>.Continuation) { self.replies = replies }
-    func deliver(_ batch: [Reply]) { for reply in batch { replies.yield(reply) } }
-  }
-
   /// How long the replica may take to write out its state. A disk that takes longer is considered hung.
   private static let timeout: Duration = .seconds(3600)
 
   func saveCurrent(to path: String) async throws -> Int64 {
     // After a linearizable read the member has everything that was acknowledged before it.
-    guard case .readable? = await ask(replica.requestRead) else {
+    guard case .readable? = await replica.ask(within: Self.timeout, replica.requestRead) else {
       throw StartFailure("cannot save \(path): the member has no quorum")
     }
-    let outcome: Reply.Outcome? = await ask(replica.exportSnapshot)
+    let outcome: Reply.Outcome? = await replica.ask(within: Self.timeout, replica.exportSnapshot)
     guard case .exported(let export)? = outcome else {
       let reason: String = if case .failed(let error)? = outcome { "\(error)" } else { "timed out" }
       throw StartFailure("cannot save \(path): the member could not write its state to \(dataDirectory) (\(reason))")
@@ -37,17 +31,6 @@ struct MemberBackups: BackupSource {
   }
 
   func verify(_ path: String) throws { try ClientSnapshotFile(path).verify(skipsHashCheck: false) }
-
-  private func ask(_ request: (UInt64, any ReplySink) -> Void) async -> Reply.Outcome? {
-    let (replies, continuation) = AsyncStream.makeStream(of: Reply.self)
-    let timer: Task<Void, Never> = Task {
-      try? await Task.sleep(for: Self.timeout)
-      continuation.finish()
-    }
-    defer { timer.cancel() }
-    request(0, Sink(continuation))
-    return await replies.first { _ in true }?.outcome
-  }
 
   private func copy(_ export: SnapshotExport, to path: String) async throws -> Int64 {
     let folder: String = URL(filePath: path).deletingLastPathComponent().path

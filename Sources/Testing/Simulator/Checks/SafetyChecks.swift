@@ -42,6 +42,12 @@ struct SafetyChecks {
 
   var leaderCount: Int { leaders.count }
 
+  /// The first entry from `index` on after which a member has published its state, and that state's hash.
+  func firstHash(from index: LogIndex) -> (index: LogIndex, hash: UInt64)? {
+    states.indices.dropFirst(Int(index.rawValue)).lazy
+      .compactMap { place in states[place].map { (LogIndex(UInt64(place)), $0.hash) } }.first
+  }
+
   func isKnownLeader(of term: Term) -> Bool { leaders[term] != nil }
 
   mutating func published(

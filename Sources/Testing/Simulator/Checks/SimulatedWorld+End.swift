@@ -64,6 +64,7 @@ extension SimulatedWorld {
     try checkEndOfLeases()
     for watcher in watchers.indices { try checkEnd(ofWatcher: watcher) }
     try checkRestoration()
+    try checkArchive()
     try checkHistories()
     try checkMemory()
     try checkWayOutOfFullMemory()

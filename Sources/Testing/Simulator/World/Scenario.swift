@@ -45,6 +45,8 @@ public enum Scenario: String, CaseIterable, Sendable {
   case damagedTails = "damaged-tails"
   /// Many clients write, so that the quota fills between two compactions.
   case fullQuota = "full-quota"
+  /// Members archive their changes while leaders are replaced.
+  case archive
 
   // In the remaining scenarios, tiny memory budgets move values into files.
   case valueFiles = "value-files"
@@ -58,6 +60,7 @@ public enum Scenario: String, CaseIterable, Sendable {
     options.mixesReleases = false
     options.limitsMemory = false
     options.release = .first
+    options.archives = false
     func adjust(_ change: @escaping @Sendable (inout Swarm) -> Void) { options.adjustSwarm = change }
     switch self {
     case .plain: break
@@ -141,6 +144,9 @@ public enum Scenario: String, CaseIterable, Sendable {
       options.clientCount = 32
       options.faultyTime = .seconds(60)
       adjust { $0.bounds.quotaBytes = 32 << 10 }
+    case .archive:
+      (options.release, options.archives) = (.newest, true)
+      options.required = [.isolate, .crashLeader, .transfer]
     case .valueFiles: return Self.smallMemory(fault: .transfer)
     case .rottenValueFiles: return Self.smallMemory(fault: .rot)
     case .unwritableValueFiles: return Self.smallMemory(fault: .transfer, failsWrites: true)
@@ -151,7 +157,7 @@ public enum Scenario: String, CaseIterable, Sendable {
 
   private static func smallMemory(fault: Swarm.Fault, failsWrites: Bool = false) -> SimulationOptions {
     var options: SimulationOptions = SimulationOptions()
-    options.limitsMemory = true
+    (options.limitsMemory, options.archives) = (true, false)
     options.faultyTime = .seconds(10)
     options.adjustSwarm = { swarm in
       swarm.weights = [(fault, 1)]

@@ -1,3 +1,4 @@
+import Archive
 import MVCC
 import Persistence
 import Primitives
@@ -60,12 +61,19 @@ extension SimulatedWorld {
     settings.quotaBytes = swarm.bounds.quotaBytes
     // Some apply every entry beside the core that touches more than a few keys.
     if position % 2 == 0 { settings.deletionsPerTurn = 1 + Int(report.seed % 7) }
+    // The other seeds with an archive release their logs early, and so get gaps.
+    settings.keepsLogForArchive = archive != nil && (options.archives == true || report.seed % 5 == 0)
     settings.scrubInterval = .seconds(2 * options.sparseness)
     let core = ReplicaCore(
       identity: identity, settings: settings, recovered: recovered,
       now: members[position].clock.reading(at: now),
       sequenceBase: UInt64(members[position].life) << 32, random: random.split())
     members[position].running = Running(core: core, files: files, roster: roster, committedBefore: newestCommit)
+    if let archive {
+      members[position].running?.archiving = ArchivingMember(
+        Archiver(member: identity.member, settings: archive.settings))
+      schedule.add(.archive(member: position, life: members[position].life), at: now)
+    }
     if members[position].disk.capacity == .max { members[position].mayFail = false }
     try pump(position) { _ in }
   }
@@ -89,6 +97,7 @@ extension SimulatedWorld {
     guard let running = members[position].running else { return }
     let reading = members[position].clock.reading(at: now)
     running.busyUntil = now.advanced(byNanoseconds: lasting?.machines[position]?.turnTime ?? swarm.turnTime)
+    running.core.setWallClock(wallClock)
     running.core.advance(to: reading)
     for input in running.waiting { input(&running.core) }
     running.waiting.removeAll(keepingCapacity: true)

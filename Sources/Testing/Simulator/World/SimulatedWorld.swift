@@ -110,6 +110,8 @@ public struct SimulatedWorld {
     var backgroundFreeAt = Instant.origin
     /// It has begun to serve clients.
     var hasServed = false
+    /// Nil in a world without an archive.
+    var archiving: ArchivingMember?
     /// What the cluster had committed when this life began.
     let committedBefore: LogIndex
 
@@ -144,6 +146,7 @@ public struct SimulatedWorld {
     case changeMembers(Swarm.Fault)
     case jointMembership
     case backup
+    case archive(member: Int, life: Int)
   }
 
   let options: SimulationOptions
@@ -188,6 +191,8 @@ public struct SimulatedWorld {
   /// A snapshot that the administrator took, and its token while it is on its way.
   var backup: [UInt8]?
   var backupToken: UInt64?
+  /// Nil where the members archive nothing.
+  var archive: SimulatedArchive?
   /// The newest revision that any client has been told of.
   var newestKnown = Revision(1)
   /// The terms of the entries that each leader has sent, by the leader's term.
@@ -258,6 +263,9 @@ public struct SimulatedWorld {
   public mutating func run() throws -> SimulationReport {
     trace("swarm: \(swarm)")
     try restoreIfDrawn()
+    if options.archives ?? (report.seed % 5 < 2) {
+      archive = try SimulatedArchive(seed: report.seed, sparseness: options.sparseness)
+    }
     for position in members.indices { try start(position) }
     for client in clients.indices {
       schedule.add(.client(client), at: now.advanced(byNanoseconds: random.below(500_000_000)))
@@ -358,6 +366,8 @@ public struct SimulatedWorld {
       if !isHealed { try requestJointMembership() }
     case .backup:
       try takeBackup()
+    case .archive(let member, let life):
+      if isAlive(member, life) { try archiveStep(member) }
     }
   }
 
@@ -402,7 +412,7 @@ extension SimulatedWorld.Event {
   fileprivate var member: Int? {
     switch self {
     case .wake(let member, _), .logDone(let member, _, _), .background(let member, _, _),
-      .deliver(_, _, let member, _), .connectionLost(let member, _, _, _):
+      .deliver(_, _, let member, _), .connectionLost(let member, _, _, _), .archive(let member, _):
       member
     default: nil
     }

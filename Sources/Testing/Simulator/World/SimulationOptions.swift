@@ -25,6 +25,8 @@ public struct SimulationOptions: Sendable {
   var release = FeatureLevel.newest
   /// Whether members have tiny memory budgets; nil in half of the seeds.
   public var limitsMemory: Bool?
+  /// Whether members archive their changes; nil in two seeds of five.
+  public var archives: Bool?
   /// Faults that happen whatever the seed draws; see ``Scenario``.
   var required: [Swarm.Fault] = []
   var adjustSwarm: (@Sendable (inout Swarm) -> Void)?
@@ -76,6 +78,9 @@ public struct SimulationReport: Sendable {
   public var compactions = 0
   /// Blocks that members read from their value files.
   public var valueReads = 0
+  /// Files of changes that reached the archive, and restores from it to a revision.
+  public var archivedFiles: Int = 0
+  public var restores: Int = 0
   public var watchStreams = 0
   public var watchEvents = 0
   /// Client operations answered, refused, and left without an answer.
@@ -95,7 +100,7 @@ extension SimulationReport {
       \.membersLost, \.membershipChanges, \.leaders,
       \.transfers, \.snapshots, \.snapshotsInstalled, \.truncations,
       \.compactions, \.watchStreams, \.watchEvents, \.operations, \.failed, \.unknown,
-      \.undecided, \.valueReads, \.repairs, \.damagedFiles, \.doubtfulTails,
+      \.undecided, \.valueReads, \.repairs, \.damagedFiles, \.doubtfulTails, \.archivedFiles, \.restores,
     ]
   }
 

@@ -8,7 +8,7 @@ extension StoreConformance {
   @Suite(.serialized, .needs("martlet", "etcdctl"))
   struct Upgrades {
     /// The newest feature level that this release knows.
-    private static let newest = 6
+    private static let newest = 7
     private let fixture = Peers.built("martlet-level-fixture")
 
     @Test(

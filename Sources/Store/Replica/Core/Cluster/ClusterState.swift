@@ -23,6 +23,9 @@ struct ClusterState: Sendable, Equatable {
   private(set) var knownLevels: [KnownLevels] = []
   /// Which releases members have told that they run; sorted by member.
   private(set) var releases: [MemberRelease] = []
+  /// A random id for this cluster's log in archives; zero until a member begins to archive. The cluster's own id won't
+  /// do: a reinstalled or restored cluster may have the same one.
+  private(set) var history: UInt64 = 0
 
   struct RaisedAlarm: Sendable, Equatable {
     var alarm: Alarm
@@ -102,6 +105,8 @@ struct ClusterState: Sendable, Equatable {
         at: releases.firstIndex { $0.member > told.member } ?? releases.count)
     case .setLevel(let level):
       self.level = max(self.level, level)
+    case .setHistory(let id, let former):
+      if level >= .archive, history == former { history = id }
     }
   }
 
@@ -161,6 +166,7 @@ extension ClusterState {
       bytes.append(littleEndian: told.member.rawValue)
       bytes.append(string: told.release)
     }
+    if level >= .archive { bytes.append(littleEndian: history) }
     return bytes
   }
 
@@ -206,6 +212,7 @@ extension ClusterState {
       else { throw ByteReaderError(.outOfRange, offset: reader.offset) }
       releases.append(MemberRelease(member: member, release: release))
     }
+    if level >= .archive { history = try reader.read() }
   }
 }
 

@@ -26,7 +26,8 @@ struct ReconfigurationCheck {
       guard voters.contains(id) else { return nil }
       let rest = voters.filter { $0 != id }
       return (rest.count / 2 + 1, rest)
-    case .publish, .updateMember, .promoteMember, .setAlarm, .announceLevels, .tellRelease, .setLevel: return nil
+    case .publish, .updateMember, .promoteMember, .setAlarm, .announceLevels, .tellRelease, .setLevel, .setHistory:
+      return nil
     }
   }
 
@@ -43,14 +44,15 @@ struct ReconfigurationCheck {
       if cluster.member(id)?.isLearner == true { return true }
       let rest = votingMembers.filter { $0.id != id }
       return rest.count(where: isStarted) >= rest.count / 2 + 1
-    case .promoteMember, .publish, .updateMember, .setAlarm, .announceLevels, .tellRelease, .setLevel: return true
+    case .promoteMember, .publish, .updateMember, .setAlarm, .announceLevels, .tellRelease, .setLevel, .setHistory:
+      return true
     }
   }
 
   /// Why a change makes no sense in this cluster; nil if it does.
   func refusal(of command: ClusterCommand) -> ReplicaError? {
     switch command {
-    case .publish, .setAlarm, .announceLevels, .tellRelease, .setLevel: return nil
+    case .publish, .setAlarm, .announceLevels, .tellRelease, .setLevel, .setHistory: return nil
     case .addMember(let new):
       if cluster.removed.contains(new.id) || cluster.member(new.id) != nil { return .memberExists }
       if isTaken(new.peerURLs, by: new.id) { return .peerURLExists }

@@ -126,7 +126,7 @@ extension ReplicaCore {
   /// What a change means to Raft; nil where it doesn't matter who takes part.
   private func raftStep(of command: ClusterCommand) -> MembershipChange.Step? {
     switch command {
-    case .publish, .setAlarm, .updateMember, .announceLevels, .tellRelease, .setLevel: nil
+    case .publish, .setAlarm, .updateMember, .announceLevels, .tellRelease, .setLevel, .setHistory: nil
     case .addMember(let member): .addLearner(member.id)
     case .removeMember(let id): .remove(id)
     // A voter that has not caught up yet stays what it is in Raft.

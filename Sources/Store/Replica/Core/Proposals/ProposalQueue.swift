@@ -111,6 +111,9 @@ struct ProposalQueue {
     inbox.removeFirst(position)
 
     if isLeader {
+      if let time = sequence.time {
+        for index in payloads.indices { CommandBatch.stamp(&payloads[index], at: time) }
+      }
       switch raft.propose(payloads) {
       case .accepted:
         for entry in entries { pending.insert(entry) }
@@ -143,7 +146,7 @@ struct ProposalQueue {
     }
     let header = sequence.header(count: count)
     var payload: [UInt8] = []
-    payload.reserveCapacity(CommandBatch.headerSize + bytes)
+    payload.reserveCapacity(CommandBatch.headerSize + bytes + CommandBatch.timeSize)
     header.append(to: &payload)
     let batches = Array(inbox[start..<position])
     for batch in batches { payload.append(contentsOf: batch.commands) }

@@ -8,6 +8,8 @@ struct ProposalSequence {
   private let member: NodeID
   private let first: UInt64
   private var next: UInt64
+  /// The time that a leader writes into the batches that it proposes; nil in a cluster without an archive.
+  var time: Int64?
 
   init(member: NodeID, first: UInt64) {
     self.member = member
@@ -28,6 +30,7 @@ struct ProposalSequence {
     var payload: [UInt8] = []
     header(count: 1).append(to: &payload)
     appendCommand(&payload)
+    if let time { CommandBatch.stamp(&payload, at: time) }
     return payload
   }
 

@@ -151,7 +151,7 @@ struct SnapshotState {
       recent = marks[last].index
       marks.removeFirst(last)
     }
-    if let count = settings.snapshotCount {
+    if let count = settings.snapshotCount, !settings.keepsLogForArchive {
       // An operator who wants frequent snapshots wants a short log: keep as much as lies between two.
       let kept = min(count, snapshot.metadata.index.rawValue)
       recent = max(recent, LogIndex(snapshot.metadata.index.rawValue - kept + 1))

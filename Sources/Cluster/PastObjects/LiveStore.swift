@@ -1,0 +1,34 @@
+import Archive
+import EtcdMessages
+import EtcdProto
+import EtcdTransport
+import Foundation
+import Machines
+import Primitives
+
+/// The store of the cluster that runs on this machine.
+public struct LiveStore: Sendable {
+  private let client: MessageClient
+
+  public init(dataDirectory: String) throws {
+    let endpoints: [StoreClient.Endpoint] = try DataDirectory.storeEndpoints(dataDirectory)
+      .compactMap { StoreClient.Endpoint($0) }
+    client = MessageClient(MessageClient.Settings(endpoints: endpoints))
+  }
+
+  public func close() { client.close() }
+
+  public func revision() async throws -> Int64 { try await range("health").header.revision }
+
+  func get(_ key: String) async throws -> StoredKey? {
+    try await range(key).kvs.first.map { StoredKey(key: key, value: Array($0.value), revision: $0.modRevision) }
+  }
+
+  private func range(_ key: String) async throws -> Etcdserverpb_RangeResponse {
+    var request: Etcdserverpb_RangeRequest = Etcdserverpb_RangeRequest()
+    request.key = Data(key.utf8)
+    do { return try await client.call("KV/Range", request, isSafe: true) } catch {
+      throw StartFailure("the cluster's store doesn't answer: \(error.message)").caused(by: error)
+    }
+  }
+}

@@ -1,0 +1,58 @@
+import Archive
+import ArgumentParser
+import Diagnostics
+import KubeAPI
+import PastObjects
+import Primitives
+import StoreMember
+
+/// `martlet history`: the versions of one object.
+struct HistoryCommand: AsyncParsableCommand {
+  enum Output: String, ExpressibleByArgument, CaseIterable {
+    case text, json
+  }
+
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "history", abstract: "Show an object's versions: when it changed, by which field manager, and how.",
+    discussion: """
+      Run it on a control-plane machine, as the owner of the data directory. A Secret's values are shown.
+
+        martlet history deployment/web -n shop
+      """)
+
+  @OptionGroup var flags: PastFlags
+
+  @Option(help: .init("How many of the newest versions to show; -1 for all.", valueName: "count"))
+  var tail: Int = 20
+
+  @Option(name: [.short, .long], help: "Output format. JSON has each version's whole object.")
+  var output: Output = .text
+
+  func run() async throws {
+    let query: ObjectQuery = try ObjectQuery(flags.words, namespace: flags.namespace, selector: nil)
+    let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await flags.archive(for: .latest)
+    let (history, warnings): (ObjectVersions, [String]) = try await flags.withPast { past, _ in
+      try await past.versions(of: query, limit: tail < 0 ? .max : tail, in: catalog, of: source)
+    }
+    for warning in warnings { printError("martlet: \(warning)") }
+    guard history.versions.count + history.omitted > 0 else {
+      throw StartFailure("\(source.name) has no version of \(flags.words.joined(separator: " "))")
+    }
+    if history.omitted > 0 { printError("\(history.omitted) older versions are left out; --tail=-1 shows all.") }
+    guard output == .text else { return print(Value.array(history.versions.map(Self.value)).indentedJSON(by: 4)) }
+    for version in history.versions {
+      let time: String = version.time.map { (version.isExact ? "" : "before ") + $0 } ?? "unknown time"
+      let managers: String = version.managers.isEmpty ? "" : " by " + version.managers.joined(separator: ", ")
+      print(LogLines.escaped("\(time)  revision \(version.revision)  \(version.action)\(managers)"))
+      for line in version.difference { print("  " + LogLines.escaped(line)) }
+    }
+  }
+
+  private static func value(of version: ObjectVersions.Version) -> Value {
+    [
+      "revision": Value(version.revision), version.isExact ? "time" : "before": Value(version.time),
+      "action": Value(version.action), "managers": Value(version.managers), "difference": Value(version.difference),
+      "object": version.object,
+    ]
+  }
+}

@@ -1,0 +1,106 @@
+import Foundation
+import Linux
+import Primitives
+import Prometheus
+
+/// How a member's archive of changes in one place is doing. Times are seconds since 1970.
+///
+/// The member keeps it in its data directory. Readers judge it by their own clock, so a member that hangs or has died
+/// shows as overdue.
+public struct ArchiveStatus: Codable, Equatable, Sendable {
+  public struct Gap: Codable, Equatable, Sendable {
+    public var from: Int64
+    public var to: Int64
+
+    public init(from: Int64, to: Int64) { (self.from, self.to) = (from, to) }
+  }
+
+  /// The folder or the `s3://` URL.
+  public let destination: String
+  /// The name of the folder in which the cluster's files are; nil before the archive has begun.
+  public var history: String?
+  /// False while another member writes. This one then learns of the progress only now and then.
+  public var isWriter: Bool = false
+  /// When the member last wrote or listed.
+  public var checked: Int64 = 0
+  public var newestChange: Int64?
+  /// The newest gap that is retained.
+  public var gap: Gap?
+  /// Whether the archive can't begin because some members run an older release.
+  public var waitsForUpgrade: Bool = false
+  /// Why the last attempt failed; nil if it didn't.
+  public var error: String?
+  public var overdueAfter: Int64
+
+  public init(destination: String, overdueAfter: Int64) {
+    (self.destination, self.overdueAfter) = (destination, overdueAfter)
+  }
+
+  public func isOverdue(at now: Int64) -> Bool { now > overdueAfter }
+
+  /// One line about the progress, without errors.
+  public func summary(at now: Int64) -> String {
+    if waitsForUpgrade { return "changes go to \(destination) once all members are upgraded" }
+    guard let newestChange else { return "changes go to \(destination); none is archived yet" }
+    guard !isWriter else { return "changes go to \(destination); the newest is \(max(now - newestChange, 0))s old" }
+    return "changes go to \(destination) through another member; \(max(now - checked, 0))s ago, the newest was "
+      + "\(max(checked - newestChange, 0))s old"
+  }
+
+  // MARK: The files
+
+  private static func path(in directory: String, isBucket: Bool) -> String {
+    directory + (isBucket ? "/archive-status-s3.json" : "/archive-status.json")
+  }
+
+  /// The file isn't synced: it is written every few seconds, and again at each start. Blocks.
+  public func write(in directory: String, isBucket: Bool) throws {
+    try Disk.write(
+      Array(JSONEncoder().encode(self)), to: Self.path(in: directory, isBucket: isBucket), isDurable: false)
+  }
+
+  public static func remove(in directory: String, isBucket: Bool) { unlink(path(in: directory, isBucket: isBucket)) }
+
+  /// The status of the folder and of the bucket, as far as they are used. Where a machine has several members, that of
+  /// the one that writes counts.
+  ///
+  /// - Parameter directory: the data directory of a member, or of `martlet up`.
+  public static func read(in directory: String, now: Int64 = SnapshotSchedule.now) -> [ArchiveStatus] {
+    let members: [String] = [directory] + Disk.names(in: directory + "/store").map { "\(directory)/store/\($0)" }
+    func rank(_ status: ArchiveStatus) -> (Int, Int64) {
+      (status.isOverdue(at: now) && status.error == nil ? 0 : status.isWriter ? 2 : 1, status.checked)
+    }
+    return [false, true].compactMap { isBucket in
+      members.compactMap { member -> ArchiveStatus? in
+        guard let bytes = try? Disk.read(path(in: member, isBucket: isBucket)),
+          let status = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
+          [status.checked, status.newestChange, status.gap?.from, status.gap?.to]
+            .allSatisfy({ (0..<1 << 60).contains($0 ?? 0) })
+        else { return nil }
+        return status
+      }.max { rank($0) < rank($1) }
+    }
+  }
+
+  public static func addMetrics(of directory: String, to page: inout PrometheusText) {
+    let now: Int64 = SnapshotSchedule.now
+    let all: [ArchiveStatus] = read(in: directory, now: now)
+    guard !all.isEmpty else { return }
+    func add(_ name: String, _ help: String, _ value: (ArchiveStatus) -> Int64?) {
+      page.family("martlet_archive_" + name, "gauge", help)
+      for status in all {
+        let labels: String = PrometheusText.labels([("destination", status.destination)])
+        if let value = value(status) { page.sample("martlet_archive_" + name, labels, "\(value)") }
+      }
+    }
+    add("newest_change_age_seconds", "The age of the newest archived change, where it is written.") { status in
+      status.isWriter ? status.newestChange.map { max(now - $0, 0) } : nil
+    }
+    add("newest_change_timestamp_seconds", "The time of the newest change that is known to be archived.") {
+      $0.newestChange ?? 0
+    }
+    add("gap_end_timestamp_seconds", "When the newest gap in the archive ended; 0 without one.") { $0.gap?.to ?? 0 }
+    add("failing", "Whether the last attempt to archive failed.") { $0.error == nil ? 0 : 1 }
+    add("overdue", "Whether changes have stopped reaching the archive.") { $0.isOverdue(at: now) ? 1 : 0 }
+  }
+}

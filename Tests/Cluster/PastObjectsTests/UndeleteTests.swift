@@ -1,0 +1,122 @@
+import KubeAPI
+import KubeYAML
+import Primitives
+import Testing
+
+@testable import PastObjects
+
+private func object(_ kind: String, _ name: String = "a", _ rest: String = "", metadata: String = "") throws -> Value {
+  let version = ["Job": "batch/v1", "Deployment": "apps/v1", "Lease": "coordination.k8s.io/v1"][kind] ?? "v1"
+  let text = "{apiVersion: \(version), kind: \(kind), metadata: {name: \(name), namespace: shop, \(metadata)}, \(rest)}"
+  return try YAML.parse(Array(text.replacing(", }", with: "}").utf8))
+}
+
+private func plan(_ objects: [Value], volumes: [String: UndeletePlan.Volume] = [:]) -> UndeletePlan {
+  UndeletePlan(objects.map { UndeletePlan.Candidate(object: $0) }, volumes: volumes)
+}
+
+@Suite struct UndeleteTests {
+  @Test func whatControllersMakeOrWhatWouldRunAgainIsLeftOutAndTheRestIsOrdered() throws {
+    let owned = "ownerReferences: [{kind: ReplicaSet, controller: true}]"
+    let made = plan(
+      try [
+        object("ResourceQuota"), object("Deployment"), object("Pod", "bare"), object("Pod", "owned", metadata: owned),
+        object("Pod", "done", "status: {phase: Succeeded}"), object("Event"), object("Lease"),
+        object("Service", "web", "spec: {selector: {a: b}}"), object("Endpoints", "web"), object("Endpoints", "manual"),
+        object("ServiceAccount", "default"), object("ConfigMap", "kube-root-ca.crt"), object("Secret"),
+        object("Job", "old", "status: {conditions: [{type: Complete, status: 'True'}]}"), object("Namespace", "shop"),
+      ])
+    #expect(
+      made.manifests.map { "\($0["kind"].string ?? "") \(AnyObjectView($0).name)" } == [
+        "Namespace shop", "Secret a", "Service web", "Deployment a", "Endpoints manual", "Pod bare", "ResourceQuota a",
+      ])
+    #expect(made.notes.count == 3)
+    #expect(made.notes[2].hasSuffix("again: 1 ConfigMap, 1 Endpoints, 1 Pod, 1 ServiceAccount."))
+    #expect(plan([try object("ServiceAccount", "default", "imagePullSecrets: [{name: x}]")]).manifests.count == 1)
+  }
+
+  @Test func aManifestKeepsWhatAClientChoseAndNothingThatTheClusterAssigned() throws {
+    let chosen = #"{f:spec: {f:ports: {'k:{"port":80,"protocol":"TCP"}': {f:nodePort: {}}}}}"#
+    let service = try object(
+      "Service", "a",
+      "spec: {clusterIP: 10.0.0.9, clusterIPs: [10.0.0.9], ports: [{port: 80, protocol: TCP, nodePort: 30080}, "
+        + "{port: 81, protocol: TCP, nodePort: 31000}]}, status: {x: 1}",
+      metadata: "uid: u, finalizers: [f], ownerReferences: [{uid: o}], managedFields: [{fieldsV1: \(chosen)}]")
+    #expect(
+      try service.manifest
+        == object(
+          "Service", "a", "spec: {ports: [{port: 80, protocol: TCP, nodePort: 30080}, {port: 81, protocol: TCP}]}"))
+    #expect(try object("Service", "a", "spec: {clusterIP: None}").manifest["spec"]["clusterIP"] == "None")
+    let token = "[{name: kube-api-access-x}]"
+    let pod = try object("Pod", "a", "spec: {nodeName: n, volumes: \(token), containers: [{volumeMounts: \(token)}]}")
+    #expect(pod.manifest["spec"] == ["containers": [[:]]])
+    let job = try object("Job", "a", "spec: {selector: {}, template: {metadata: {labels: {controller-uid: u, a: b}}}}")
+    #expect(job.manifest["spec"] == ["template": ["metadata": ["labels": ["a": "b"]]]])
+  }
+
+  @Test(arguments: [
+    ("Retain", "data", true, "with its data"), ("Retain", "data", false, "unless somebody has removed it"),
+    ("Retain", "other", true, "IS GONE: its volume v now belongs to the claim shop/other"),
+    ("Delete", "data", false, "IS GONE: its volume v was deleted"), ("Delete", "data", true, "is being deleted"),
+  ])
+  func aClaimIsBoundOnlyToAVolumeThatKeptItsData(policy: String, user: String, exists: Bool, note: String) throws {
+    let volume = try object(
+      "PersistentVolume", "v",
+      "spec: {persistentVolumeReclaimPolicy: \(policy), claimRef: {namespace: shop, name: \(user), uid: old}}")
+    let made = plan(
+      [try object("PersistentVolumeClaim", "data", "spec: {volumeName: v}")],
+      volumes: ["v": UndeletePlan.Volume(past: volume, present: exists ? volume : .none)])
+    let isBound = policy == "Retain" && user == "data"
+    #expect(made.notes.count == 1 && made.notes[0].contains(note), "\(made.notes)")
+    #expect(made.manifests.count == (isBound ? 2 : 1))
+    #expect(made.manifests.last?["spec"].has("volumeName") == isBound)
+    #expect(made.manifests[0]["spec"]["claimRef"]["uid"].isEmpty)
+  }
+
+  @Test func aDeletionCountsFromItsBeginning() throws {
+    var deletions = Undeletion.Deletions()
+    let versions: [Value?] = try [
+      object("Namespace", "shop", "n: 1"), object("Namespace", "shop", "n: 2", metadata: "deletionTimestamp: t"), .none,
+      object("Namespace", "shop", "n: 3"),
+    ]
+    for (revision, version) in zip(Int64(1)..., versions) {
+      deletions.add(ClusterPast.Change(key: "k", object: version, revision: revision, time: nil, isExact: true))
+    }
+    #expect(deletions.last["k"]?.revision == 2 && deletions.last["k"]?.object == versions[0])
+  }
+}
+
+@Suite struct QueryTests {
+  @Test(arguments: [
+    ("deploy/web cm/a", ["/registry/deployments/shop/", "/registry/configmaps/shop/"]),
+    ("Deployments.apps,svc web", ["/registry/deployments/shop/", "/registry/services/specs/shop/"]),
+    ("no", ["/registry/minions/"]),
+  ])
+  func kindsAreNamedAsForKubectl(line: String, prefixes: [String]) throws {
+    let query = try ObjectQuery(line.split(separator: " ").map(String.init), namespace: "shop", selector: nil)
+    #expect(try query.resolve(definitions: []).map(\.prefix) == prefixes)
+  }
+
+  @Test func mixedFormsAndUnknownKindsAreRefused() {
+    #expect(throws: UsageFailure.self) { try ObjectQuery(["cm/a", "b"], namespace: nil, selector: nil) }
+    #expect(throws: StartFailure.self) {
+      try ObjectQuery(["cows"], namespace: nil, selector: nil).resolve(definitions: [])
+    }
+  }
+
+  @Test func aDifferenceHasTwoLinesOfContext() {
+    let old = (1...12).map(String.init)
+    let lines = ObjectVersions.Version.difference(old, ["x"] + old.dropFirst().dropLast())
+    #expect(lines == ["- 1", "+ x", "  2", "  3", "  ...", "  10", "  11", "- 12"])
+  }
+
+  @Test func aWriteWithinTheSameSecondIsAttributedToTheOwnerOfWhatChanged() throws {
+    let managers =
+      "managedFields: [{manager: a, time: t, fieldsV1: {f:spec: {f:x: {}}}}, "
+      + "{manager: b, time: t, fieldsV1: {f:status: {}}}]"
+    let (old, new) = try (
+      object("Pod", "a", "status: 1", metadata: managers), object("Pod", "a", "status: 2", metadata: managers)
+    )
+    #expect(ObjectVersions.Version.managers(of: new, after: old) == ["b"])
+  }
+}

@@ -1,0 +1,76 @@
+import Primitives
+import Replica
+import Testing
+
+@testable import Archive
+
+/// Which member writes. The simulator checks what is written, and `archives.py` the real processes.
+@Suite struct RoleTests {
+  private struct Member {
+    var archiver = Archiver(
+      member: NodeID(2), settings: ArchiveSettings(interval: .seconds(10), retention: .seconds(4_000)))
+    var status = ReplicaStatus()
+    var files: [ArchiveFile] = [.snapshot(5, at: 50), .changes(5, 10, at: 100)]
+    var listings = 0
+
+    init() {
+      (status.isReady, status.featureLevel, status.history, status.appliedIndex) = (true, .archive, 1, LogIndex(12))
+    }
+
+    /// Lists as often as the archiver asks. Returns the entry after which it then wants to write; nil if it waits.
+    mutating func writes(at seconds: UInt64, limit: UInt64 = .max) -> UInt64? {
+      let now = Instant(nanoseconds: seconds * 1_000_000_000)
+      while true {
+        switch archiver.next(status, limit: limit, now: now) {
+        case .list(let start):
+          listings += 1
+          let listed = files.filter { $0.last >= start ?? .zero }
+          let expired = archiver.listed(listed, isWhole: start == nil, status, limit: limit, now: now)
+          files.removeAll(where: expired.contains)
+        case .write(let request): return request.previous?.last.rawValue ?? 0
+        case .wait, .beginHistory: return nil
+        }
+      }
+    }
+  }
+
+  @Test func aFollowerStandsByWhileAnotherMemberWritesAndListsSeldom() {
+    var member = Member()
+    for second in UInt64(1)...3_000 {
+      member.status.appliedIndex = LogIndex(12 + second)
+      if second % 10 == 0 { member.files.append(.changes(member.files.last!.last.rawValue, 12 + second, at: 100)) }
+      #expect(member.writes(at: second) == nil)
+    }
+    #expect(member.listings == 6)
+  }
+
+  @Test func aFollowerTakesOverWhenNobodyWritesAndYieldsToANewLeader() {
+    var member = Member()
+    #expect(member.writes(at: 1) == nil && member.writes(at: 20) == nil && member.writes(at: 21) == 10)
+    member.files.append(.changes(10, 12, at: 120, by: 2))
+    member.archiver.wrote(member.files.last!, bytes: 10)
+    member.files.append(.changes(12, 13, at: 130, by: 3))
+    (member.status.term, member.status.appliedIndex) = (Term(2), LogIndex(14))
+    #expect(member.writes(at: 22) == nil && !member.archiver.isWriter)
+  }
+
+  @Test func aNewLeaderWritesAtOnceAndAFollowerFillsAGap() {
+    var member = Member()
+    #expect(member.writes(at: 1) == nil)
+    var follower = member
+    member.status.role = .leader
+    #expect(member.writes(at: 2) == 10)
+    follower.files.append(.changes(12, 12, at: 120, by: 3))
+    follower.status.term = Term(2)
+    #expect(follower.writes(at: 2) == nil && follower.writes(at: 12) == 10 && !follower.archiver.isWriter)
+  }
+
+  @Test func aFullArchiveWaitsForASnapshotAndThenDropsWhatIsBeforeIt() {
+    var member = Member()
+    member.status.role = .leader
+    #expect(member.writes(at: 1, limit: 105) == nil && member.archiver.isSnapshotDue(limit: 105, time: 100))
+    member.files.append(.snapshot(12, at: 120))
+    member.archiver.snapshotEnded(member.files.last!, of: 1)
+    #expect(member.writes(at: 2, limit: 105) == 12 && member.files == [.snapshot(12, at: 120)])
+  }
+}
