@@ -104,6 +104,11 @@ final class CountedCluster: ReplicaFront, @unchecked Sendable {
   func keepAlive(lease: LeaseID, token: UInt64, sink: any ReplySink) {
     act { $0.queryLease(lease, renew: true, token: token, sink: sink) }
   }
+  func keepAlive(_ renewals: [(lease: LeaseID, token: UInt64)], sink: any ReplySink) {
+    act { core in
+      for (lease, token) in renewals { core.queryLease(lease, renew: true, token: token, sink: sink) }
+    }
+  }
   func leaseTime(lease: LeaseID, token: UInt64, sink: any ReplySink) {
     act { $0.queryLease(lease, renew: false, token: token, sink: sink) }
   }

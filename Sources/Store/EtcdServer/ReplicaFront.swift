@@ -31,6 +31,7 @@ public protocol ReplicaFront: AnyObject, Sendable {
   func cancelWatch(_ id: WatcherID)
   func requestProgress(token: UInt64, sink: any ReplySink)
   func keepAlive(lease: LeaseID, token: UInt64, sink: any ReplySink)
+  func keepAlive(_ renewals: [(lease: LeaseID, token: UInt64)], sink: any ReplySink)
   func leaseTime(lease: LeaseID, token: UInt64, sink: any ReplySink)
   func listLeases(token: UInt64, sink: any ReplySink)
   func transferLeadership(to member: NodeID)
@@ -44,6 +45,10 @@ extension ReplicaFront {
   public var quotaLeft: UInt64 { .max }
   public var timings: ReplicaTimings { ReplicaTimings() }
   public var traffic: [PeerTraffic] { [] }
+
+  public func keepAlive(_ renewals: [(lease: LeaseID, token: UInt64)], sink: any ReplySink) {
+    for (lease, token) in renewals { keepAlive(lease: lease, token: token, sink: sink) }
+  }
 }
 
 extension ReplicaService: ReplicaFront {}

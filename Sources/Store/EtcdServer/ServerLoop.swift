@@ -229,6 +229,7 @@ final class ServerLoop {
   private func endTick() {
     kv.reads.endTick()
     proposals.submit()
+    leases.submitRenewals()
     kv.reads.requestReadIndex()
   }
 

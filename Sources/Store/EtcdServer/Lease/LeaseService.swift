@@ -28,11 +28,14 @@ final class LeaseService {
   private let proposals: ProposalBatcher
   private let replica: ReplicaRequests
   private let authenticator: Authenticator
+  private let tick: EventLoopTick
   private let minimumSeconds: Int64
 
   private var ids: LeaseIDs
   private var streams: [StreamKey: KeepAliveStream] = [:]
   private var renewals = PendingReplies<(call: Call, id: LeaseID)>(for: .keepAlives)
+  /// The renewals of this tick, which go to the replica together.
+  private var gathered: [(lease: LeaseID, token: UInt64)] = []
 
   init(_ context: LoopContext) {
     minimumSeconds = context.settings.minimumLeaseSeconds
@@ -43,6 +46,7 @@ final class LeaseService {
     proposals = context.proposals
     replica = context.replica
     authenticator = context.authenticator
+    tick = context.tick
   }
 
   // MARK: Unary calls
@@ -181,10 +185,16 @@ final class LeaseService {
     do throws(WireError) {
       let id = LeaseID(try LeaseKeepAliveRequest(message).id)
       if let identity, let status = refusal(toRenew: id, as: identity) { return responder.fail(call, status) }
-      front.keepAlive(lease: id, token: renewals.add((call, id)), sink: sink)
+      gathered.append((id, renewals.add((call, id))))
+      tick.scheduleEnd()
     } catch {
       responder.fail(call, GRPCStatus(error))
     }
+  }
+
+  func submitRenewals() {
+    if gathered.isEmpty { return }
+    front.keepAlive(exchange(&gathered, with: []), sink: sink)
   }
 
   /// A user may renew a lease if they may write all of its keys.

@@ -27,6 +27,7 @@ public final class ReplicaService: PeerReceiver {
     case cancelWatch(WatcherID)
     case progress(token: UInt64, sink: any ReplySink)
     case lease(LeaseID, renew: Bool, token: UInt64, sink: any ReplySink)
+    case renewals([(lease: LeaseID, token: UInt64)], sink: any ReplySink)
     case leaseList(token: UInt64, sink: any ReplySink)
     case transferLeadership(to: NodeID)
     indirect case change(ClusterCommand, token: UInt64, sink: any ReplySink)
@@ -176,6 +177,12 @@ public final class ReplicaService: PeerReceiver {
   /// Gives a lease its whole time again: `.leaseTime`.
   public func keepAlive(lease: LeaseID, token: UInt64, sink: any ReplySink) {
     ask(.lease(lease, renew: true, token: token, sink: sink), token: token, sink: sink)
+  }
+
+  /// Renews several leases in one turn of the core, so that they share a round of confirmation.
+  public func keepAlive(_ renewals: [(lease: LeaseID, token: UInt64)], sink: any ReplySink) {
+    let item: Item = .renewals(renewals, sink: sink)
+    if !append(item) { refuse([item]) }
   }
 
   /// Asks for what is left of a lease: `.leaseTime`.
@@ -332,6 +339,8 @@ public final class ReplicaService: PeerReceiver {
     case .progress(let token, let sink): core.requestProgress(token: token, sink: sink)
     case .lease(let lease, let renew, let token, let sink):
       core.queryLease(lease, renew: renew, token: token, sink: sink)
+    case .renewals(let renewals, let sink):
+      for (lease, token) in renewals { core.queryLease(lease, renew: true, token: token, sink: sink) }
     case .leaseList(let token, let sink): core.listLeases(token: token, sink: sink)
     case .transferLeadership(let target): core.transferLeadership(to: target)
     case .change(let command, let token, let sink):
@@ -383,6 +392,8 @@ public final class ReplicaService: PeerReceiver {
         .progress(let token, let sink), .lease(_, _, let token, let sink), .leaseList(let token, let sink),
         .change(_, let token, let sink), .exportSnapshot(let token, let sink):
         sink.deliver([Reply(token: token, outcome: .failed(.stopped))])
+      case .renewals(let renewals, let sink):
+        sink.deliver(renewals.map { Reply(token: $0.token, outcome: .failed(.stopped)) })
       case .visit(_, let refused): refused()
       case .cancelWatch, .transferLeadership, .handOverLeadership, .removedFromCluster, .peer, .connectionLost,
         .logWritten, .logFailed, .background:
