@@ -18,6 +18,8 @@ struct ReleasedData: CustomTestStringConvertible, Sendable {
   static let withBackup = all.dropFirst()
   /// Those with `s3`: encrypted snapshots, as they lay in a bucket.
   static let withUploads: [ReleasedData] = [ReleasedData(folder: "235df7b")]
+  /// Those with `archive.tar.xz`: a control plane's archive of changes.
+  static let withArchive: [ReleasedData] = [ReleasedData(folder: "7ad802b")]
   /// Stores that moved in from a running etcd. They have no control plane.
   static let moved = all.dropFirst(2).map { ReleasedData(folder: "\($0.folder)/moved") }
 

@@ -133,13 +133,30 @@ struct BackupTests {
   @Test("An encrypted backup that a released build uploaded is restored", arguments: ReleasedData.withUploads)
   func releasedUpload(_ data: ReleasedData) throws { try restoreSample(data.upload("cluster.tar.enc")) }
 
-  private func restoreSample(_ source: [String]) throws {
+  @Test("An archive of a released build is restored to a time and to a revision", arguments: ReleasedData.withArchive)
+  func releasedArchive(_ data: ReleasedData) throws {
+    let folder = try data.unpack("archive.tar.xz")
+    defer { withExtendedLifetime(folder) {} }
+    let moment = try JSONDecoder().decode([String: String].self, from: data.read("archive.json"))
+    let (time, revision) = try (#require(moment["time"]), #require(moment["revision"]))
+    try restoreSample(["--dir", folder.path, "--to-time", time]) { world throws in
+      func ctl(_ words: String...) throws -> String { try world.succeeds(["ctl", "--endpoints", world.store] + words) }
+      #expect(try ctl("get", "greeting") == "greeting\nhello\n")
+      #expect(try ctl("get", "leased", "-w", "json").contains(#""lease":"#))
+      #expect(try ctl("user", "list") == "reader\n")
+    }
+    let restore = ["util", "snapshot", "restore", "--dir", folder.path, "--data-dir", folder.path + "/member"]
+    #expect(try BackupWorld().succeeds(restore + ["--to-revision", revision]).contains("up to revision \(revision)."))
+  }
+
+  private func restoreSample(_ source: [String], check: (BackupWorld) throws -> Void = { _ in }) throws {
     let world = try BackupWorld()
     try world.succeeds(["snapshot", "restore", "--data-dir", world.path("old"), "--store-ports", "38201"] + source)
     let up = try world.up("old", storePorts: "38201", until: "API server")
     let password = try world.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.password}")
     #expect(Data(base64Encoded: password) == Data("sample-only".utf8))
     #expect(try world.kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.colour}") == "red")
+    try check(world)
     try world.stop(up)
   }
 
