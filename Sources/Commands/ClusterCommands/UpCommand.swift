@@ -26,7 +26,8 @@ struct UpCommand: AsyncParsableCommand {
         martlet version raise     after the last machine, for a newer Kubernetes
       Back up, and restore on a fresh machine:
         martlet snapshot save
-        martlet snapshot restore FILE && martlet up      or --to-time TIME, in place of FILE
+        martlet snapshot restore FILE && martlet up
+        martlet snapshot restore --to-latest --dir SNAPSHOT-DIR && martlet up
       Stop the pods too; uninstall completely:
         martlet down
         martlet down --purge

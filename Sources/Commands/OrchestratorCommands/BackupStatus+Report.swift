@@ -12,7 +12,7 @@ extension BackupStatus {
         "lastSuccess": status.lastSuccess.map { Value(Timestamp(secondsSinceEpoch: $0)) } ?? .null,
         "due": Value(Timestamp(secondsSinceEpoch: status.due)),
         "overdue": Value(status.isOverdue(at: Timestamp.wallClock().secondsSinceEpoch)),
-        "archives": .array(ArchiveStatus.read(in: directory).map(\.report))
+        "archives": .array(ArchiveStatus.read(in: directory).map(\.report)),
       ]
     } catch {
       return ["scheduled": true, "error": Value("\(error)")]

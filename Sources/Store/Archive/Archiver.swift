@@ -8,7 +8,7 @@ import Replica
 // =========================
 //
 // The problem. Committed changes must reach a folder or a bucket within seconds, whoever leads and whoever restarts.
-// Several members may share that place, or each may have its own, and they aren't told which. A bucket charges for each
+// Several members may share that place, or each may have its own, and they don't know which. A bucket charges for each
 // request, so only one of them should write to it. No write of a client may wait for any of this.
 //
 // The design. The archive is a set of files that never change (`ArchiveFile`), and their names are the only shared

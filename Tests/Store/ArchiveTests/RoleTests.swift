@@ -44,7 +44,7 @@ import Testing
     #expect(member.listings == 6)
   }
 
-  @Test func aFollowerTakesOverWhenNobodyWritesAndYieldsToANewLeader() {
+  @Test func aFollowerTakesOverWhenNobodyWritesAndYieldsToTheNextLeader() {
     var member = Member()
     #expect(member.writes(at: 1) == nil && member.writes(at: 20) == nil && member.writes(at: 21) == 10)
     member.files.append(.changes(10, 12, at: 120, by: 2))
@@ -54,7 +54,7 @@ import Testing
     #expect(member.writes(at: 22) == nil && !member.archiver.isWriter)
   }
 
-  @Test func aNewLeaderWritesAtOnceAndAFollowerFillsAGap() {
+  @Test func theNextLeaderWritesAtOnceAndAFollowerFillsAGap() {
     var member = Member()
     #expect(member.writes(at: 1) == nil)
     var follower = member

@@ -253,7 +253,7 @@ actor ArchiveTask {
   private func writeState(of history: UInt64, into folder: String) async throws -> (ArchiveFile, SnapshotFile) {
     // After a linearizable read, the state is that of the present time.
     guard case .readable? = await replica.ask(within: .seconds(10), replica.requestRead),
-      case let (task?, time)? = await replica.withCore({
+      case (let task?, let time)? = await replica.withCore({
         ($0.snapshotTask(ofHistory: history), ReplicaService.wallClock)
       })
     else { throw StartFailure("the member has no quorum, or is catching up") }

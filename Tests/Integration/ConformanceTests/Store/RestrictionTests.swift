@@ -57,7 +57,6 @@ extension StoreConformance {
         ),
         ("apiserver --enable-admission-plugins=ServiceAccount --disable-admission-plugins=ServiceAccount", "in both"),
         ("apiserver --etcd-cafile=ca.crt", "don't secure http:// URLs"),
-        ("controllers --root-ca-file=/dev/null", "/dev/null is empty"),
         ("apiserver --tls-min-version=VersionTLS13", "Unknown option"),
         ("controllers --controllers=*,-csrapproving --controllers=*", "controllers can't be disabled"),
         ("proxy --proxy-mode=userspace --localhost-nodeports=false", "needs nftables"),
@@ -78,6 +77,9 @@ extension StoreConformance {
         #expect(process.waitUntilExit(seconds: 15), "\(command)")
         #expect(process.status != 0 && process.errors.contains(reason), "\(command): \(process.errors)")
       }
+      let emptied = ["apiserver", "--etcd-servers=https://127.0.0.1:1", "--etcd-cafile=/dev/null", "--secure-port=0"]
+      let process = try Peers.martlet!.start(emptied, directory: folder.path)
+      #expect(process.waitUntilExit(seconds: 15) && process.errors.contains("/dev/null is empty"), "\(process.errors)")
     }
 
     @Test("ETCDCTL_INSECURE_TRANSPORT=false keeps ctl from sending in the clear")
