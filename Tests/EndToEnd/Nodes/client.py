@@ -10,6 +10,7 @@ KINDS |= {
     "PersistentVolume": ("api/v1", "persistentvolumes"),
     "DaemonSet": ("apis/apps/v1", "daemonsets"),
     "RuntimeClass": ("apis/node.k8s.io/v1", "runtimeclasses"),
+    "PriorityClass": ("apis/scheduling.k8s.io/v1", "priorityclasses"),
     "DeviceClass": ("apis/resource.k8s.io/v1", "deviceclasses"),
     "ResourceClaim": ("apis/resource.k8s.io/v1", "resourceclaims"),
     "ResourceClaimTemplate": ("apis/resource.k8s.io/v1", "resourceclaimtemplates"),

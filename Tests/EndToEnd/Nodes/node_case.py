@@ -3,13 +3,15 @@
 import itertools
 import json
 import unittest
-from typing import Any, Callable, ClassVar, Sequence, TypeVar
+from typing import Any, Callable, ClassVar, Mapping, Sequence, TypeVar
 
 from api import Object, is_ready, manifest
 from harness import Failure, wait_until
 from nodes import KINDS, Lab, Node
 
 Method = TypeVar("Method", bound=Callable[..., None])
+# A container, what it prints under a kubelet, and what it prints on Martlet's node if Docs/Cluster/Pods.md names a difference.
+Rule = tuple[Object, str] | tuple[Object, str, str]
 # Process 1 gets no signal that it doesn't handle.
 IDLE = "trap 'exit 0' TERM; sleep 100000 & wait"
 _numbers = itertools.count(1)
@@ -92,6 +94,20 @@ class NodeCase(unittest.TestCase):
         if status["phase"] != "Succeeded":
             self.fail(f"{json.dumps(status)}\n{self.kubectl('logs', name, check=False)}")
         return self.log(name)
+
+    def check_outputs(self, rules: Mapping[str, Rule], metadata: Object | None = None, **spec: Any) -> None:
+        """Runs the container of each rule in one pod, and compares the words that it prints with the rule's."""
+        containers = [rule[0] | {"name": f"c{number}"} for number, rule in enumerate(rules.values())]
+        pod = manifest("Pod", "rules", self.namespace, spec={
+            "nodeName": self.node().name, "restartPolicy": "Never", "containers": containers, **spec})
+        pod["metadata"] |= metadata or {}
+        # An apply would refuse two variables of one name.
+        self.api.text(f"/api/v1/namespaces/{self.namespace}/pods", "POST", pod)
+        self.wait_for_pod("rules", lambda pod: pod["status"]["phase"] in ("Succeeded", "Failed"), 300)
+        for number, (name, rule) in enumerate(rules.items()):
+            expected = rule[1] if self.kind == "kubelet" else rule[-1]
+            with self.subTest(name):
+                self.assertEqual(self.log("rules", f"c{number}").split(), expected.split())
 
     def delete_pod(self, name: str) -> None:
         self.api.remove("Pod", name, self.namespace)

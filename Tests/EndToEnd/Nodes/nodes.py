@@ -204,7 +204,7 @@ class Node(Host):
         self.write("/etc/kubelet.json", json.dumps({
             "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
             "failSwapOn": False, "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100,
-            "nodeStatusUpdateFrequency": "1s", "containerRuntimeEndpoint": CONTAINERD_SOCKET,
+            "nodeStatusUpdateFrequency": "1s", "containerRuntimeEndpoint": CONTAINERD_SOCKET, "clusterDomain": "cluster.local",
             "authentication": {"x509": {"clientCAFile": str(pki / "ca.crt")}}, **self.kubelet_configuration}))
         is_first = self.service is None
         kubeconfig = self._issue_kubeconfig("kubelet", f"/O=system:nodes/CN=system:node:{self.name}")

@@ -24,7 +24,7 @@ class TimedResult(unittest.TextTestResult):
 
     def stopTest(self, test: unittest.TestCase) -> None:
         super().stopTest(test)
-        traces = [trace for failed, trace in self.errors + self.failures if getattr(failed, "test_case", failed) is test]
+        traces = [f"{failed}\n{trace}" for failed, trace in self.errors + self.failures if getattr(failed, "test_case", failed) is test]
         print(f"    {time.monotonic() - self._began:.1f} s", *traces, sep="\n")
 
     def printErrors(self) -> None:

@@ -143,12 +143,13 @@ import VolumeMounts
     #expect(problem("volumeMounts", "Block") == "volume v has volumeMode Block, but is specified in volumeMounts")
   }
 
-  @Test func `a path's variables must be known`() throws {
-    let environment = [(name: "A", value: "1")]
+  @Test func `a path's variables must have values`() throws {
+    let environment = [(name: "A", value: "1"), (name: "EMPTY", value: "")]
     #expect(try ContainerPreparation.expandPath("$(A)/x", environment) == "1/x")
     #expect {
       try ContainerPreparation.expandPath("$(B)/x", environment)
-    } throws: { "\($0)" == "missing value for \"B\"" }
+    } throws: { "\($0)" == "missing value for B" }
+    #expect(throws: PreparationError.self) { try ContainerPreparation.expandPath("$(EMPTY)", environment) }
   }
 
   @Test func `resources are told in units, and without a limit the node's count`() throws {

@@ -187,7 +187,7 @@ import Testing
       ).response { _ in }
     }
     #expect(
-      try agreed("base64.channel.k8s.io, channel.k8s.io").fields["Sec-WebSocket-Protocol"]
+      try agreed("unknown, channel.k8s.io, v4.channel.k8s.io").fields["Sec-WebSocket-Protocol"]
         == "channel.k8s.io")
     #expect(
       try agreed("base64.channel.k8s.io").fields["Sec-WebSocket-Protocol"] == "base64.channel.k8s.io")
@@ -225,7 +225,8 @@ import Testing
       status([
         "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "x",
         "Sec-WebSocket-Protocol": "other",
-      ]) == 400)
+      ]) == 403)
+    #expect(status(["Upgrade": "SPDY/3.1"]) == 400)
     #expect(status(["Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": "other"]) == 403)
     #expect(
       status(["Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": "v4.channel.k8s.io"]) == nil)

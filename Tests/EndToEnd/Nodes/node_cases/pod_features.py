@@ -128,6 +128,7 @@ class PodFeatures(NodeCase):
         self.kubectl("debug", "web", "--image=busybox", "--image-pull-policy=Never", "--target=main", "-c=look", "--", "ps")
         wait_until("it sees the server", lambda: "httpd" in self.log("web", "look"), tolerate=(Failure,))
 
+    # On a test machine, a kubelet takes the images' folder for a disk of its own, and then doesn't count a container's files.
     @only("embedded", "containerd")
     def test_a_pod_that_writes_too_much_is_evicted(self):
         self.create_pod("writer", self.node(), container(f"head -c 3000000 /dev/zero >/file; {IDLE}",

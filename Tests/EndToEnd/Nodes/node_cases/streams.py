@@ -8,14 +8,22 @@ import time
 from node_case import NodeCase, container, quick
 
 
+def upgrade(api, path, headers):
+    """Sends a GET, and returns the connection's socket and the response."""
+    connection = http.client.HTTPSConnection(api.address, api.PORT, timeout=60, context=api._tls)
+    connection.request("GET", path, headers=headers)
+    return connection.sock, connection.getresponse()
+
+
 class WebSocket:
     def __init__(self, api, path, protocol=None):
-        connection = http.client.HTTPSConnection(api.address, api.PORT, timeout=60, context=api._tls)
-        headers = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A" * 22 + "=="}
-        connection.request("GET", path, headers=headers | ({"Sec-WebSocket-Protocol": protocol} if protocol else {}))
-        self.socket = connection.sock
-        self.response = connection.getresponse()
+        self.socket, self.response = upgrade(api, path, self.headers(protocol))
         assert self.response.status == 101, self.response.read()
+
+    @staticmethod
+    def headers(protocol):
+        headers = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A" * 22 + "=="}
+        return headers | ({"Sec-WebSocket-Protocol": protocol} if protocol else {})
 
     def send(self, payload, opcode=2):
         # A mask of zeros leaves the payload as it is.

@@ -71,7 +71,7 @@ extension AgentServer {
     if options.hasInput { names.insert("stdin") }
     if options.hasOutput { names.insert("stdout") }
     if options.hasError { names.insert("stderr") }
-    if options.hasTerminal, !protocolName.hasPrefix("v2") { names.insert("resize") }
+    if options.hasTerminal, !SPDYCommandChannel.protocolsWithoutResize.contains(protocolName) { names.insert("resize") }
     return names
   }
 
@@ -113,8 +113,8 @@ struct StreamUpgrade: Sendable {
   var isWebSocket: Bool { handshake != nil }
 
   /// - Parameters:
-  ///   - webSocket: subprotocols spoken here, best first; an empty one is for clients that name none.
-  ///   - spdy: stream protocols spoken here over SPDY, best first.
+  ///   - webSocket: subprotocols spoken here; an empty one is for clients that name none.
+  ///   - spdy: stream protocols spoken here over SPDY.
   init(_ request: HTTPRequest, webSocket: [String], spdy: [String]) throws(Refusal) {
     func refuse(_ status: Int, _ text: String) -> Refusal {
       Refusal(response: .text(status, text))
@@ -127,9 +127,12 @@ struct StreamUpgrade: Sendable {
     }
     if let asked {
       let offers = asked.offers
-      guard let chosen = webSocket.first(where: (offers.isEmpty ? [""] : offers).contains) else {
+      // The client's order decides, except that kube-apiserver takes version 5 wherever that is offered.
+      let known: [String] = (offers.isEmpty ? [""] : offers).filter(webSocket.contains)
+      guard let chosen = known.first(where: { $0.hasPrefix("v5.") }) ?? known.first else {
         throw refuse(
-          400, "unable to upgrade: unable to negotiate protocol: client supports "
+          403,
+          "unable to upgrade: unable to negotiate protocol: client supports "
             + "\(offers), server accepts \(webSocket)")
       }
       protocolName = chosen
@@ -138,7 +141,7 @@ struct StreamUpgrade: Sendable {
         throw refuse(400, "Upgrade request required")
       }
       let offers = request.fields.elements(of: "X-Stream-Protocol-Version")
-      // Clients of the very first protocol name none; it isn't spoken any more.
+      if offers.isEmpty { throw refuse(400, "unable to upgrade: X-Stream-Protocol-Version is required") }
       guard let chosen = offers.first(where: spdy.contains) else {
         throw refuse(
           403, "unable to upgrade: unable to negotiate protocol: client supports "

@@ -261,7 +261,9 @@ extension PodLifecycle {
       condition(
         "ContainersReady", notReady == nil, reason: notReady?.reason, message: notReady?.message),
     ]
-    if phase == "Failed", let message = eviction ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil) {
+    if phase == "Failed", isEvictionDisruption,
+      let message = eviction ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil)
+    {
       own.append(condition("DisruptionTarget", true, reason: "TerminationByKubelet", message: message))
     }
     if let (container, exit) = plan.trigger, !plan.isFinal {

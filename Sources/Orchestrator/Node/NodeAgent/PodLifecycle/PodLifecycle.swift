@@ -127,6 +127,8 @@ public struct PodLifecycle: Sendable {
   /// Why the node doesn't keep the pod; nil while it does.
   private(set) var eviction: String?
   private(set) var evictionReason: String = "Evicted"
+  /// Whether the pod is evicted for the node's sake, and not for a limit of its own.
+  private(set) var isEvictionDisruption: Bool = true
   /// What its containers then get to stop, in seconds.
   private(set) var evictionGraceSeconds = Limits.evictionGraceSeconds
   /// The most that its containers get to stop because the node is shutting down, in seconds; nil until it is.
@@ -224,9 +226,14 @@ public struct PodLifecycle: Sendable {
 
   /// The pod has to go, for a reason of the node's.
   ///
-  /// - Parameter graceSeconds: what its containers get to stop; nil for next to nothing.
-  public mutating func evicted(_ message: String, reason: String = "Evicted", graceSeconds: Int64? = nil) {
-    (eviction, evictionReason) = (message, reason)
+  /// - Parameters:
+  ///   - graceSeconds: what its containers get to stop; nil for next to nothing.
+  ///   - isDisruption: whether the pod gets the condition `DisruptionTarget`. A Job may ignore such failures, so a pod
+  ///     that would fail again in the same way must not get it.
+  public mutating func evicted(
+    _ message: String, reason: String = "Evicted", graceSeconds: Int64? = nil, isDisruption: Bool = true
+  ) {
+    (eviction, evictionReason, isEvictionDisruption) = (message, reason, isDisruption)
     evictionGraceSeconds = graceSeconds ?? Limits.evictionGraceSeconds
   }
 

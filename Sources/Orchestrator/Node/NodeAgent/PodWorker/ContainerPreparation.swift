@@ -187,11 +187,11 @@ struct ContainerPreparation: Sendable {
     replaceVariables(in: text) { name in environment.first { $0.name == name }?.value ?? "$(\(name))" }
   }
 
-  /// The same for a path, in which every variable must be known.
+  /// The same for a path, in which every variable must have a value: an empty one could lead to the whole volume.
   static func expandPath(_ text: String, _ environment: [(name: String, value: String)]) throws -> String {
     try replaceVariables(in: text) { name in
-      guard let value = environment.first(where: { $0.name == name })?.value else {
-        throw PreparationError("missing value for \"\(name)\"")
+      guard let value = environment.first(where: { $0.name == name })?.value, !value.isEmpty else {
+        throw PreparationError("missing value for \(name)")
       }
       return value
     }
@@ -306,7 +306,7 @@ struct ContainerPreparation: Sendable {
   static func resolve(_ subPath: String, in volume: String) throws -> (volume: String, part: String) {
     let names = subPath.split(separator: "/")
     guard !subPath.hasPrefix("/"), !names.contains("..") else {
-      throw PreparationError("subPath \"\(subPath)\" must be relative and without '..'")
+      throw PreparationError("subPath \"\(subPath)\" must not be absolute, or contain '..'")
     }
     guard let root = Disk.realPath(volume) else { return (volume, subPath) }
     let start = root == "/" ? root : root + "/"

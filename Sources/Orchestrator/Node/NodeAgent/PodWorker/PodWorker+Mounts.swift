@@ -11,7 +11,7 @@ extension PodWorker {
       let reason: String = "VolumeAttachmentLimitExceeded"
       let message: String = "Node has reached its volume attachment limit"
       announce(reason, message, isWarning: true)
-      lifecycle.evicted("Pod was rejected: \(message)", reason: reason)
+      lifecycle.evicted("Pod was rejected: \(message)", reason: reason, isDisruption: false)
     }
     hasMountNews = true
     poke()

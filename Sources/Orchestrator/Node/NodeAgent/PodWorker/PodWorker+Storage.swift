@@ -27,7 +27,7 @@ extension PodWorker {
       return LocalStorage.Usage(volumes: volumes.mapValues(bytes), containers: used)
     }
     if let usage, let objection = LocalStorage.objection(to: pod, usage) {
-      evict(objection, graceSeconds: PodLifecycle.Limits.evictionGraceSeconds)
+      evict(objection, graceSeconds: PodLifecycle.Limits.evictionGraceSeconds, isDisruption: false)
     }
     return storageCheck
   }
@@ -39,9 +39,9 @@ extension PodWorker {
   }
 
   /// Ends the pod as failed. A second call may shorten the time.
-  func evict(_ message: String, graceSeconds: Int64) {
+  func evict(_ message: String, graceSeconds: Int64, isDisruption: Bool = true) {
     if lifecycle.eviction == nil { announce("Evicted", message, isWarning: true) }
-    lifecycle.evicted(message, graceSeconds: graceSeconds)
+    lifecycle.evicted(message, graceSeconds: graceSeconds, isDisruption: isDisruption)
     cancelStart()
     poke()
   }

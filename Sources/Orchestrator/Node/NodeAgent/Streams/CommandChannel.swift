@@ -122,7 +122,7 @@ final class WebSocketCommandChannel: CommandChannel {
     static let resize: UInt8 = 4
     static let close: UInt8 = 255
   }
-  /// The protocols that are spoken here, best first.
+  /// The protocols that are spoken here.
   static let protocols = [
     "v5.channel.k8s.io", "v4.channel.k8s.io", "channel.k8s.io", "v4.base64.channel.k8s.io", "base64.channel.k8s.io",
     "",
@@ -171,9 +171,8 @@ final class WebSocketCommandChannel: CommandChannel {
 
 /// Exec and attach over SPDY: a stream for each of them, named by a header.
 final class SPDYCommandChannel: CommandChannel {
-  static let protocols = [
-    "v5.channel.k8s.io", "v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io",
-  ]
+  static let protocolsWithoutResize: [String] = ["v2.channel.k8s.io", "channel.k8s.io"]
+  static let protocols = ["v5.channel.k8s.io", "v4.channel.k8s.io", "v3.channel.k8s.io"] + protocolsWithoutResize
 
   private let connection: SPDYConnection
   private let streams: [String: UInt32]

@@ -1,3 +1,4 @@
+import Diagnostics
 import KubeAPI
 
 /// The pod's own fields, as the downward API names them.
@@ -30,10 +31,10 @@ enum PodFields {
     }
   }
 
-  /// `key="value"` a line, sorted, the value quoted.
+  /// `key="value"` a line, sorted, the value quoted as in Go.
   private static func lines(_ value: Value) -> String {
     value.members.sorted { $0.key < $1.key }
-      .map { "\($0.key)=\(Value.string($0.value.string ?? "").jsonString)" }
+      .map { "\($0.key)=\(GoText.quoted($0.value.string ?? ""))" }
       .joined(separator: "\n")
   }
 }

@@ -66,6 +66,43 @@ struct LaggingControllerTests {
     }
   }
 
+  @Test("lets a dead conversion webhook hold up only the owners of its kind, and says why")
+  func deadConversion() async throws {
+    try await withContext { context, api in
+      let widgets = try await defineWidgets(api)
+      let owner = try await api.create(.configMaps, namespace: "default", ["metadata": ["name": "owner"]])
+      try await api.create(.configMaps, namespace: "default", ["metadata": ["name": "unrelated"]])
+      let metadata: Value = ["name": "owned", "ownerReferences": [OwnerReference(controller: owner).value]]
+      try await api.create(widgets, namespace: "default", widget(metadata))
+      let change = try Value(
+        json: """
+          {"spec": {"versions": [
+            {"name": "v1", "served": false, "storage": false, "schema": {"openAPIV3Schema": {"type": "object"}}},
+            {"name": "v2", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}],
+            "conversion": {"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"],
+              "clientConfig": {"service": {"namespace": "gone", "name": "operator"}}}}}}
+          """)
+      try await api.patch(.customResourceDefinitions, name: "widgets.a.test", .merge, change)
+      for name in ["owner", "unrelated"] {
+        try await api.delete(.configMaps, namespace: "default", name: name, propagation: "Orphan")
+      }
+      for type in [ResourceType.pods, .customResourceDefinitions] { context.informer(type).replaceAll(by: []) }
+      let collector = GarbageCollector(context)
+      func waiting() async throws -> [Value] {
+        try await api.list(.events, namespace: "default")["items"].elements.filter {
+          $0["reason"] == "DependentsUnknown"
+        }
+      }
+      try await run([collector.runInformers, collector.run]) {
+        try await api.find(.configMaps, namespace: "default", name: "unrelated") == nil ? !waiting().isEmpty : false
+      }
+      let events = try await waiting()
+      #expect(events.allSatisfy { $0["involvedObject"]["name"] == "owner" })
+      #expect(events.first?["message"].string?.contains("until widgets can be listed") == true)
+      #expect(try await api.find(.configMaps, namespace: "default", name: "owner") != nil)
+    }
+  }
+
   @Test("empties a namespace of a custom resource that it hasn't heard of")
   func namespace() async throws {
     try await withContext { context, api in
