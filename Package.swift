@@ -410,7 +410,7 @@ folder("Tests/Store") {
   tests("ArchiveTests").uses("Primitives EtcdWire Raft MVCC Replica Archive")
   tests("EtcdServerTests")
     .uses("Primitives Compression EtcdWire EtcdProto MVCC Replica HTTP2 TransportSecurity EtcdServer NIOCore NIOPosix")
-    .uses("NIOEmbedded NIOHTTP1 NIOWebSocket Logging SwiftProtobuf TestKit")
+    .uses("NIOEmbedded NIOHTTP1 NIOTLS NIOWebSocket Logging SwiftProtobuf TestKit")
   tests("PeerTransportTests").uses("Primitives Raft Replica PeerTransport TestKit Logging NIOCore NIOPosix NIOEmbedded")
   tests("EtcdStorageTests").uses("Primitives EtcdWire MVCC Bolt EtcdStorage FuzzTargets")
   tests("EtcdMoveTests", looseImports)

@@ -114,8 +114,8 @@ public final class TransportSecurityContext: Sendable {
 }
 
 /// Stands behind the TLS handler: gives a handshake its time, and looks at the certificate that came out of
-/// it before anything else is let through.
-final class HandshakeGuard: ChannelInboundHandler {
+/// it before anything else is let through. It leaves the pipeline once it has accepted the certificate.
+final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
   typealias InboundIn = ByteBuffer
   typealias InboundOut = ByteBuffer
 
@@ -126,7 +126,6 @@ final class HandshakeGuard: ChannelInboundHandler {
   private let onFailure: (SocketAddress?, String) -> Void
   private let onIdentity: (((any Channel), String?) -> Void)?
   private var timeout: Scheduled<Void>?
-  private var isDone = false
   private var isEnded = false
 
   init(
@@ -145,7 +144,7 @@ final class HandshakeGuard: ChannelInboundHandler {
     timeout = context.eventLoop.assumeIsolated().scheduleTask(
       in: .seconds(Limits.handshakeSeconds)
     ) { [self] in
-      if !isDone { end(context, "the TLS handshake took more than \(Limits.handshakeSeconds) s") }
+      end(context, "the TLS handshake took more than \(Limits.handshakeSeconds) s")
     }
   }
 
@@ -169,8 +168,7 @@ final class HandshakeGuard: ChannelInboundHandler {
       context.fireUserInboundEventTriggered(event)
       return
     }
-    isDone = true
-    timeout?.cancel()
+    if isEnded { return }
     if verifies {
       do {
         try check(context)
@@ -179,20 +177,16 @@ final class HandshakeGuard: ChannelInboundHandler {
       }
     }
     context.fireUserInboundEventTriggered(event)
+    context.pipeline.syncOperations.removeHandler(self, promise: nil)
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
-    if !isDone {
-      let reason: String = (error as? CertificateRefusal)?.reason ?? ConnectionFailureText.plain("\(error)")
-      return end(context, "the TLS handshake failed: \(reason)")
-    }
-    context.fireErrorCaught(error)
+    let reason: String = (error as? CertificateRefusal)?.reason ?? ConnectionFailureText.plain("\(error)")
+    end(context, "the TLS handshake failed: \(reason)")
   }
 
-  /// Nothing may pass before the certificate was looked at.
-  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-    if isDone { context.fireChannelRead(data) }
-  }
+  /// Drops what a refused peer sends. A request may come with the handshake's last message, or while TLS shuts down.
+  func channelRead(context: ChannelHandlerContext, data: NIOAny) {}
 
   private func check(_ context: ChannelHandlerContext) throws {
     let handler = try context.pipeline.syncOperations.handler(type: NIOSSLHandler.self)

@@ -1,5 +1,6 @@
 import NIOCore
 import NIOEmbedded
+import NIOTLS
 import Testing
 
 @testable import TransportSecurity
@@ -10,10 +11,10 @@ import Testing
     var reasons: [String] = []
   }
 
-  private func guarded(_ ends: Ends) throws -> EmbeddedChannel {
+  private func guarded(_ ends: Ends, verifies: Bool = false) throws -> EmbeddedChannel {
     let channel = EmbeddedChannel()
     let guardian = HandshakeGuard(
-      options: TLSOptions(), revoked: nil, verifies: false, onFailure: { ends.reasons.append($1) },
+      options: TLSOptions(), revoked: nil, verifies: verifies, onFailure: { ends.reasons.append($1) },
       onIdentity: nil)
     try channel.pipeline.syncOperations.addHandler(guardian)
     try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
@@ -29,6 +30,26 @@ import Testing
     channel.embeddedEventLoop.advanceTime(by: .seconds(1))
     #expect(!channel.isActive)
     #expect(ends.reasons == ["the TLS handshake took more than 10 s"])
+  }
+
+  /// Stands for TLS, which keeps reading until the peer has confirmed the end.
+  private final class SlowClose: ChannelOutboundHandler {
+    typealias OutboundIn = ByteBuffer
+
+    func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {}
+  }
+
+  @Test("Only an accepted peer's requests pass", arguments: [true, false])
+  func earlyRequest(isRefused: Bool) throws {
+    let ends = Ends()
+    // This channel has no certificate to show, so a guard that verifies refuses it.
+    let channel = try guarded(ends, verifies: isRefused)
+    try channel.pipeline.syncOperations.addHandler(SlowClose(), position: .first)
+    channel.pipeline.fireUserInboundEventTriggered(TLSUserEvent.handshakeCompleted(negotiatedProtocol: nil))
+    try channel.writeInbound(ByteBuffer(string: "put"))
+    channel.embeddedEventLoop.advanceTime(by: .seconds(20))
+    #expect(try channel.readInbound(as: ByteBuffer.self) == (isRefused ? nil : ByteBuffer(string: "put")))
+    #expect(ends.reasons.count == (isRefused ? 1 : 0))
   }
 
   @Test("A handshake that fails ends its connection")
