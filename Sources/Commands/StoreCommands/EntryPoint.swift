@@ -28,11 +28,11 @@ public enum EntryPoint {
     let given = givenArguments()
     if given.first == "apiserver" {
       Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4)
-      #if !DEBUG
-        // The API server's hot paths are built without exclusivity checks. SwiftNIO's checks take 4% of a small write.
-        skip_exclusivity_checks()
-      #endif
     }
+    #if !DEBUG
+      // These servers' hot paths are built without exclusivity checks, but SwiftNIO's checks would remain.
+      if given.first == "apiserver" || given.first == "store" { skip_exclusivity_checks() }
+    #endif
     Supervision.follow()
     LogFormat.choose(arguments: given, environment: ProcessInfo.processInfo.environment)
     // `store` sets up logging itself, because its flags choose the log outputs.

@@ -4,7 +4,7 @@ import NIOCore
 ///
 /// Whoever secures connections adds it (`EtcdListener.listen(configure:)`), and sets the name when the
 /// handshake has verified one.
-public final class ConnectionIdentity: ChannelInboundHandler {
+public final class ConnectionIdentity: ChannelInboundHandler, RemovableChannelHandler {
   public typealias InboundIn = NIOAny
 
   /// The certificate's common name.

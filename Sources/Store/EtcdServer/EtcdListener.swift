@@ -127,7 +127,6 @@ public final class EtcdListener: Sendable {
           isTrusted?(channel) ?? channel.eventLoop.makeSucceededFuture(true)
         }.flatMapThrowing { isTrusted in
           if !isTrusted { try self.registerGuest(channel) }
-          if configure != nil { try channel.pipeline.syncOperations.addHandler(ClientSocket.BeforeTLS()) }
           try configure?(channel)
           try self.prepare(channel, service, isGuest: !isTrusted, usesTLS: configure != nil)
         }
@@ -305,6 +304,7 @@ public final class EtcdListener: Sendable {
     if let name = identity?.commonName, name.utf8.count <= Limits.maximumUserNameBytes {
       connection.peerName = Array(name.utf8)
     }
+    if let identity { channel.pipeline.syncOperations.removeHandler(identity, promise: nil) }
     return handler
   }
 

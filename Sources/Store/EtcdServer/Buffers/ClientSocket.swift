@@ -12,8 +12,8 @@ final class ClientSocket: ChannelDuplexHandler {
   typealias OutboundIn = ByteBuffer
   typealias OutboundOut = ByteBuffer
 
-  /// Marks the place in the pipeline between the socket and TLS.
-  final class BeforeTLS: ChannelInboundHandler {
+  /// Marks the place between the socket and TLS. It is added only for a close, since every handler slows every read.
+  private final class BeforeTLS: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
   }
 
@@ -117,7 +117,9 @@ final class ClientSocket: ChannelDuplexHandler {
   /// meanwhile.
   private func closeSocket() {
     guard let context else { return }
-    ((try? context.pipeline.syncOperations.context(handlerType: BeforeTLS.self)) ?? context).close(promise: nil)
+    let pipeline: ChannelPipeline.SynchronousOperations = context.pipeline.syncOperations
+    if usesTLS { try? pipeline.addHandler(BeforeTLS(), position: .first) }
+    ((try? pipeline.context(handlerType: BeforeTLS.self)) ?? context).close(promise: nil)
   }
 
   // MARK: Reading
