@@ -189,7 +189,8 @@ import VolumeMounts
     }
     #expect(sizes(["memory": "1Ki"], ["memory": "1Ki"]) == [2_048, 2_048])
     #expect(sizes(["memory": "4Ki"]) == [4_096, 3_072])
-    #expect(sizes(["memory": "1Ki"], [:]) == [nil, 3_072])
+    #expect(
+      sizes(["memory": "1Ki"], [:]) == [ResourceReservation().allocatable("memory", directory: "/").value, 3_072])
   }
 
   @Test func `times are told as Go does`() {

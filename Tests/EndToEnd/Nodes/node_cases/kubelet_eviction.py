@@ -1,7 +1,9 @@
 """Whom kubelet evicts, in which order, and what the pods and the Node say afterwards."""
 
+import json
+
 from api import is_ready, manifest
-from harness import wait_until
+from harness import Failure, wait_until
 from node_case import NodeCase, container, quick
 
 # If its containers exit with 0, kubelet reports an evicted pod as Succeeded. Martlet's node reports it as Failed in any case.
@@ -25,10 +27,11 @@ class KubeletEviction(NodeCase):
 
     def fill_memory(self, node):
         """Takes 300 MiB in a critical pod, which no eviction can free."""
-        self.create_pod("critical", node, container(volumeMounts=[{"name": "memory", "mountPath": "/memory"}]),
-                        priorityClassName="system-node-critical", volumes=[{"name": "memory", "emptyDir": {"medium": "Memory"}}])
+        # One volume would hold no more than the node's allocatable memory.
+        self.create_pod("critical", node, container(volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in "ab"]),
+                        priorityClassName="system-node-critical", volumes=[{"name": name, "emptyDir": {"medium": "Memory"}} for name in "ab"])
         self.wait_for_pod("critical")
-        self.exec("critical", f"head -c {300 << 20} /dev/zero >/memory/file")
+        self.exec("critical", f"head -c {150 << 20} /dev/zero | tee /a/file >/b/file")
 
     def taints(self, node):
         return {taint["key"] for taint in node.get()["spec"].get("taints", [])}
@@ -59,15 +62,20 @@ class KubeletEviction(NodeCase):
     def test_pressure_evicts_in_order_spares_critical_pods_and_ends(self):
         node = self.small_node("--eviction-hard=memory.available<400Mi", "--eviction-pressure-transition-period=1s")
         self.api.apply(manifest("PriorityClass", self.namespace, value=10))
-        self.create_pod("modest", node, container(STUBBORN, resources={"requests": {"memory": "16Mi"}}))
+        self.create_pod("modest", node, container(STUBBORN, resources={"requests": {"memory": "64Mi"}}))
         self.create_pod("important", node, container(STUBBORN), priorityClassName=self.namespace)
         self.create_pod("plain", node, container(STUBBORN))
         order = ["plain", "important", "modest"]
-        for name in order:
-            self.wait_for_pod(name)
+
+        def are_measured():
+            pods = json.loads(self.api.text(f"/api/v1/nodes/{node.name}/proxy/stats/summary"))["pods"]
+            return set(order) <= {pod["podRef"]["name"] for pod in pods if pod.get("memory", {}).get("workingSetBytes")}
+
+        # kubelet evicts a pod without statistics before all others.
+        wait_until("the pods are measured", are_measured, tolerate=(Failure,))
         self.fill_memory(node)
         pods = [self.wait_for_pod(name, is_evicted, 150) for name in order]
-        self.assertEqual(sorted(pods, key=lambda pod: int(pod["metadata"]["resourceVersion"])), pods)
+        self.assertEqual([pod["metadata"]["name"] for pod in sorted(pods, key=lambda pod: int(pod["metadata"]["resourceVersion"]))], order)
         self.assertIn("The node was low on resource: memory. Threshold quantity: ", pods[0]["status"]["message"])
         self.assertIn(("DisruptionTarget", "TerminationByKubelet"), [(one["type"], one.get("reason")) for one in pods[0]["status"]["conditions"]])
         self.wait_for_event("plain", "Evicted: The node was low on resource")
@@ -76,13 +84,14 @@ class KubeletEviction(NodeCase):
         self.create_pod("refused", node, nodeName=node.name)
         self.assertIn("The node had condition: [MemoryPressure]", self.wait_for_pod("refused", is_evicted)["status"]["message"])
         self.assertTrue(is_ready(self.pod("critical")))
-        self.exec("critical", "rm /memory/file")
+        self.exec("critical", "rm /a/file /b/file")
         wait_until("the taint is gone", lambda: MEMORY_TAINT not in self.taints(node))
         self.assertTrue(is_evicted(self.pod("plain")))
 
     def test_a_soft_threshold_waits_for_its_period_and_shortens_the_pods_own(self):
-        node = self.small_node("--eviction-soft=memory.available<400Mi", "--eviction-soft-grace-period=memory.available=40s",
-                               "--eviction-max-pod-grace-period=2")
+        # kubelet applies a soft threshold to the pods' share of the memory only under this name.
+        signal = "allocatableMemory.available" if self.kind == "kubelet" else "memory.available"
+        node = self.small_node(f"--eviction-soft={signal}<400Mi", f"--eviction-soft-grace-period={signal}=40s", "--eviction-max-pod-grace-period=2")
         self.create_pod("app", node, container(STUBBORN), terminationGracePeriodSeconds=3000)
         self.wait_for_pod("app")
         self.fill_memory(node)

@@ -126,6 +126,12 @@ class KubeletVolumes(NodeCase):
         self.api.patch("Pod", "app", {"metadata": {"labels": {"new": "again"}}}, self.namespace)
         wait_until("the optional Secret's files are gone", lambda: not self.exec("app", "ls /absent"), 180)
 
+    def test_an_empty_dir_in_memory_is_as_large_as_the_nodes_allocatable_memory(self):
+        sized = reading("df -k /v | awk 'END { print $2 }'", "memory")
+        size = self.run_pod("app", self.node(), sized, volumes=[{"name": "memory", **VOLUMES["memory"]}])
+        # The kernel rounds the size up to whole pages.
+        self.assertAlmostEqual(int(size), int(self.node().get()["status"]["allocatable"]["memory"].removesuffix("Ki")), delta=64)
+
     def test_an_empty_dir_outlives_its_container_and_is_as_large_as_the_pods_memory(self):
         script = "[ -e /v/file ] || { touch /v/file; exit 1; }; df -k /v | awk 'END { print $2 }'"
         sized = reading(script, "memory") | {"resources": {"limits": {"memory": "48Mi"}}}

@@ -49,7 +49,7 @@ struct PodVolumes: Sendable {
   }
 
   /// Directories in memory that the sandbox mounts. What lies there counts as the containers' memory, so none
-  /// holds more than they may use together, where that is limited.
+  /// holds more than they may use together, or than the node has for pods.
   func memoryVolumes(_ pod: PodManifest) -> [SandboxConfiguration.MemoryVolume] {
     let view = PodView(pod.object)
     let isLimited = view.containers.allSatisfy { $0["resources"]["limits"].has("memory") }
@@ -60,7 +60,8 @@ struct PodVolumes: Sendable {
       }
       guard let name = volume["name"].string, volume["emptyDir"]["medium"].string == "Memory"
       else { return nil }
-      let sizes = [volume["emptyDir"]["sizeLimit"].quantity?.value, memory].compactMap { $0 }
+      let allocatable: Int64 = reservation.allocatable("memory", directory: paths.root).value
+      let sizes = [volume["emptyDir"]["sizeLimit"].quantity?.value, memory, allocatable].compactMap { $0 }
       return .init(path: paths.volume(pod.uid, name), sizeBytes: sizes.filter { $0 > 0 }.min())
     }
   }
