@@ -148,7 +148,8 @@ package final class ClusterSimulation {
       world.at(end - options.faultyTime / 3, oneIn(3) ? faults.sickenOneNode : faults.loseOneNode)
     }
     for node in cluster.nodes { node.runtime.endOfFaults = end }
-    swarm(of: options.only, every: .seconds(pick(2, 4)) * options.sparseness, until: end) {
+    let interval: Duration = .seconds(pick(2, 4)) * options.sparseness
+    swarm(of: options.only, otherwise: User.Activity.usual, every: interval, until: end) {
       [cluster] (activity: User.Activity) in
       cluster.startOutside("user") {
         do { try await User(client: $0, state: state, requests: requests).carryOut(activity) } catch {

@@ -10,13 +10,15 @@ func pick<Choice>(_ first: Choice, _ others: Choice...) -> Choice { pick(from: [
 ///
 /// A run that leaves most kinds out takes the others much further. Source: Groce et al., "Swarm Testing", 2012.
 ///
-/// - Parameter names: if any of them is a case, the other cases are left out.
+/// - Parameters:
+///   - names: if any of them is a case, the other cases are left out.
+///   - usual: the cases to draw from if no name is a case.
 func swarm<Kind: CaseIterable>(
-  of names: [String], every interval: Duration, until end: Duration, _ action: @escaping (Kind) -> Void
+  of names: [String], otherwise usual: [Kind] = Array(Kind.allCases), every interval: Duration, until end: Duration,
+  _ action: @escaping (Kind) -> Void
 ) {
   let named: [Kind] = Kind.allCases.filter { names.contains("\($0)") }
-  let kinds: [Kind] = Array(
-    (named.isEmpty ? Array(Kind.allCases) : named).shuffled(using: &world.dice).prefix(pick(2, 4, 6, .max)))
+  let kinds: [Kind] = Array((named.isEmpty ? usual : named).shuffled(using: &world.dice).prefix(pick(2, 4, 6, .max)))
   var time: Duration = world.uptime
   while time < end, let kind = pick(from: kinds) {
     world.at(time) { action(kind) }

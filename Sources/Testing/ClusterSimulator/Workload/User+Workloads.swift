@@ -14,6 +14,14 @@ extension User {
     try await manage(.deployments, Manifest.workload("web", fields), or: ["paused": Value(oneIn(3))])
   }
 
+  /// Does what `kubectl replace --force` does. The new Deployment's first ReplicaSet then has the name of one that the
+  /// garbage collector is about to delete.
+  func replaceDeployment() async throws {
+    _ = try? await client.delete(.deployments, namespace: namespace, name: "web", propagation: "Background")
+    // A second ReplicaSet of one pod would be within the allowed surge.
+    try await client.create(.deployments, namespace: namespace, Manifest.workload("web", ["replicas": 2]))
+  }
+
   func useStatefulSet() async throws {
     func retention() -> Value { ["whenScaled": pick("Retain", "Delete"), "whenDeleted": pick("Retain", "Delete")] }
     let rolling: Value = [

@@ -7,7 +7,10 @@ import SimulatedMachines
 struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
-    case largePod, claim, owners, journal, namespace, devices, restartRules, placement
+    case largePod, claim, owners, journal, namespace, devices, restartRules, placement, replace
+
+    /// The activities of a run that names none. `replace` only repeats one step of `deployment`, to reach its races.
+    static let usual: [Activity] = allCases.filter { $0 != .replace }
   }
 
   let client: APIClient
@@ -23,6 +26,7 @@ struct User {
     }
     switch activity {
     case .deployment: try await useDeployment()
+    case .replace: try await replaceDeployment()
     case .statefulSet: try await useStatefulSet()
     case .daemonSet: try await useDaemonSet()
     case .job: try await useJob()
