@@ -10,7 +10,8 @@ from .virtual_machine import VirtualMachine
 STEPS_ALONE = {"up": starts.up, "doctor": starts.doctor, "clock": starts.clock}
 STEPS = {
     "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,
-    "terminals": resources.terminals, "nfs": nfs.volumes, "reboot": starts.reboot, "power-cut": starts.power_cut,
+    "terminals": resources.terminals, "nfs": nfs.volumes, "config": starts.config,
+    "reboot": starts.reboot, "power-cut": starts.power_cut,
     "apparmor": confinement.apparmor, "userns": confinement.user_namespaces,
     "hugepages": huge_pages.limits,
     "docker": firewalls.docker, "ufw": firewalls.ufw, "firewalld": firewalls.firewalld,

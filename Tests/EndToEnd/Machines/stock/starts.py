@@ -27,6 +27,21 @@ def power_cut(bench: Bench) -> str:
     return _is_back(bench)
 
 
+def config(bench: Bench) -> None:
+    """The service starts in another directory than its installer, and must find the file all the same."""
+
+    def takes(pods: int) -> None:
+        eventually("the node reports it", lambda: bench.api.get("Node", BOX)["status"]["capacity"]["pods"] == str(pods))
+
+    bench.vm.run("echo 'max-pods: 77' >up.yaml")
+    bench.start("--config", "up.yaml")
+    takes(77)
+    bench.vm.run("echo 'max-pods: 88' >up.yaml; systemctl restart martlet", seconds=1800)
+    takes(88)
+    bench.start()
+    takes(110)
+
+
 def up(bench: Bench) -> str:
     parts = part_scores(bench)
     exposed = {name: parts[name] for name in ("store", "apiserver", "node", "shim") if max(parts[name]) >= -997}
