@@ -31,7 +31,9 @@ import Testing
 
   @Test func `only the pods of a duplicate revision count as current`() {
     let (set, history) = (AnyObjectView(["metadata": ["name": "logs"]]), RevisionPlan(duplicates: ["logs-twin"]))
-    let pods = ["twin", "old"].map { DaemonSetController.relabeled(pod(hash: $0), of: set, history, hash: "new") }
+    let pods = history.relabeled(["twin", "old"].map { pod(hash: $0) }, as: "new") {
+      "\(set.name)-\($0.labels[RevisionPlan.hashLabel].string ?? "")"
+    }
     #expect(pods.map { $0.labels[RevisionPlan.hashLabel] } == ["new", "old"])
   }
 }

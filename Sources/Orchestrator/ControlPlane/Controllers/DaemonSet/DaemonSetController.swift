@@ -56,16 +56,14 @@ struct DaemonSetController: Sendable {
     if try await RevisionPlan.adopt(into: object, .daemonSets, context) { return }
     let mayAct = try await PodCreation.isSettled(object, context, expectations)
     var pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
-    let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid)
-    let history = RevisionPlan.decide(
-      set, revisions: revisions,
-      used: Set(
-        pods.compactMap { $0.labels[RevisionPlan.hashLabel].string }.map { "\(set.name)-\($0)" }))
+    func revision(of pod: PodView) -> String? { pod.labels[RevisionPlan.hashLabel].string.map { "\(set.name)-\($0)" } }
+    let (history, revisions): (RevisionPlan, [Value]) = try await RevisionPlan.make(
+      for: set, used: Set(pods.compactMap(revision)), context)
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
       return try await RevisionPlan.noteCollision(of: object, .daemonSets, context)
     }
     let hash = RevisionPlan.hash(of: history.currentName, owner: set.name)
-    if !history.duplicates.isEmpty { pods = pods.map { relabeled($0, of: set, history, hash: hash) } }
+    pods = history.relabeled(pods, as: hash, revision: revision)
     let plan = pace.measure(key) {
       DaemonSetPlan.decide(
         set, pods: pods, nodes: context.informer(.nodes).list().map(NodeView.init), hash: hash,
@@ -100,16 +98,6 @@ struct DaemonSetController: Sendable {
     try await history.cleanUp(revisions, context)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     if history.hasOldBytes { await correctGenerations(of: pods, set, hash: hash, context) }
-  }
-
-  /// A pod of a duplicate revision, as one of the current revision: its template is the same.
-  static func relabeled(_ pod: PodView, of set: AnyObjectView, _ history: RevisionPlan, hash: String) -> PodView {
-    guard history.duplicates.contains("\(set.name)-\(pod.labels[RevisionPlan.hashLabel].string ?? "")") else {
-      return pod
-    }
-    var object = pod.object
-    object["metadata"]["labels"][RevisionPlan.hashLabel] = Value(hash)
-    return PodView(object)
   }
 
   /// Earlier releases labelled pods with the set's generation, not the template's. Kubernetes' controller recognizes

@@ -107,7 +107,36 @@ struct RevisionPlan: Equatable {
     name.hasPrefix(owner + "-") ? String(name.dropFirst(owner.count + 1)) : name
   }
 
+  /// Gives the pods of duplicate revisions the current revision's label, since their template is the same.
+  ///
+  /// - Parameter revision: returns the name of a pod's revision.
+  func relabeled(_ pods: [PodView], as label: String, revision: (PodView) -> String?) -> [PodView] {
+    if duplicates.isEmpty { return pods }
+    return pods.map { pod in
+      guard revision(pod).map(duplicates.contains) == true else { return pod }
+      var object: Value = pod.object
+      object["metadata"]["labels"][Self.hashLabel] = Value(label)
+      return PodView(object)
+    }
+  }
+
   // MARK: Carrying it out
+
+  /// Decides from the cache, but from a fresh list if the cache lacks the template's revision. Otherwise a second
+  /// revision might be made, and the pods of the first would be replaced for nothing.
+  ///
+  /// - Returns: the plan, and the revisions that it was made from.
+  static func make(
+    for owner: AnyObjectView, used: Set<String>, _ context: ControllerContext
+  ) async throws -> (plan: RevisionPlan, revisions: [Value]) {
+    let cached: [Value] = context.informer(.controllerRevisions).list(index: ControllerContext.byController, owner.uid)
+    let plan: RevisionPlan = decide(owner, revisions: cached, used: used)
+    if plan.create == nil || owner.isBeingDeleted { return (plan, cached) }
+    let list: Value = try await context.client.list(
+      .controllerRevisions, namespace: owner.namespace, labelSelector: "\(LabelSelector.ofWorkload(owner.object))")
+    let listed: [Value] = list["items"].elements.filter { AnyObjectView($0).controller?.uid == owner.uid }
+    return (decide(owner, revisions: listed, used: used), listed)
+  }
 
   /// Takes over the history of a set that there was before: the pods that it left name their revisions, and would
   /// else be replaced.

@@ -44,9 +44,13 @@ enum ClaimOwners {
     return isRight ? nil : others + (owner.map { [$0.value] } ?? [])
   }
 
-  /// Whether a claim goes with an earlier pod of this name.
-  static func isLeaving(_ claim: Value, before pod: String) -> Bool {
+  /// Whether a claim goes with an earlier pod of this name, or with an earlier set of this set's name.
+  static func isLeaving(_ claim: Value, before pod: String, in set: AnyObjectView) -> Bool {
     AnyObjectView(claim).isBeingDeleted
-      || AnyObjectView(claim).ownerReferences.contains { $0.apiVersion == "v1" && $0.kind == "Pod" && $0.name == pod }
+      || AnyObjectView(claim).ownerReferences.contains { owner in
+        owner.apiVersion == "v1" && owner.kind == "Pod" && owner.name == pod
+          || owner.apiVersion == "apps/v1" && owner.kind == "StatefulSet" && owner.name == set.name
+            && owner.uid != set.uid
+      }
   }
 }

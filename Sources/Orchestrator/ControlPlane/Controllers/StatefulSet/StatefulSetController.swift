@@ -38,16 +38,15 @@ struct StatefulSetController: Sendable {
     }
     if try await RevisionPlan.adopt(into: object, .statefulSets, context) { return }
     let mayAct = try await PodCreation.isSettled(object, context, expectations)
-    let pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
-    let revisions = context.informer(.controllerRevisions).list(index: ControllerContext.byController, set.uid)
+    var pods: [PodView] = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
     let current = object["status"]["currentRevision"].string ?? ""
-    let history = RevisionPlan.decide(
-      set, revisions: revisions,
-      used: Set(
-        pods.compactMap { StatefulSetPlan.revision(of: $0, in: set.name) } + [current]))
+    func revision(of pod: PodView) -> String? { StatefulSetPlan.revision(of: pod, in: set.name) }
+    let (history, revisions): (RevisionPlan, [Value]) = try await RevisionPlan.make(
+      for: set, used: Set(pods.compactMap(revision) + [current]), context)
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
       return try await RevisionPlan.noteCollision(of: object, .statefulSets, context)
     }
+    pods = history.relabeled(pods, as: history.currentName, revision: revision)
     let plan = pace.measure(key) { StatefulSetPlan.decide(set, pods: pods, update: history.currentName, now: .now) }
     // The status tells of the pods that there are, whatever becomes of others.
     var failure: (any Error)?
@@ -131,12 +130,15 @@ struct StatefulSetController: Sendable {
   }
 
   /// Makes a pod's claim, unless it is there from an earlier pod of that name.
+  ///
+  /// The cache isn't asked. If it missed that the claim is leaving, the new pod would keep the claim from going, and no
+  /// kubelet would start that pod.
   private static func create(
     claim: Value, for pod: String, _ object: Value, _ key: ObjectKey, _ context: ControllerContext
   ) async throws {
     let name = AnyObjectView(claim).name
-    if let known = context.informer(.volumeClaims).get(namespace: key.namespace, name: name) {
-      guard ClaimOwners.isLeaving(known, before: pod) else { return }
+    if let known = try await context.client.find(.volumeClaims, namespace: key.namespace, name: name) {
+      guard ClaimOwners.isLeaving(known, before: pod, in: AnyObjectView(object)) else { return }
       throw StatusError.conflict(
         GroupResource(group: "", resource: "persistentvolumeclaims"), name: name, why: "the claim is being deleted")
     }

@@ -1,0 +1,75 @@
+import KubeAPI
+import Testing
+
+@testable import Controllers
+@testable import KubeClient
+
+extension LaggingControllerTests {
+  private func createSet(_ api: APIClient) async throws -> Value {
+    let labels: Value = ["app": "db"]
+    let claim: Value = [
+      "metadata": ["name": "data"],
+      "spec": ["accessModes": ["ReadWriteOnce"], "resources": ["requests": ["storage": "1Gi"]]],
+    ]
+    return try await api.create(
+      .statefulSets, namespace: "default",
+      [
+        "metadata": ["name": "db"],
+        "spec": [
+          "podManagementPolicy": "Parallel", "selector": ["matchLabels": labels], "template": pod(["labels": labels]),
+          "volumeClaimTemplates": [claim],
+        ],
+      ])
+  }
+
+  /// Runs the StatefulSet controller until it has written the set's status, which it does after its pods.
+  private func reconcile(_ set: Value, _ context: ControllerContext, _ api: APIClient) async throws {
+    context.informer(.statefulSets).replaceAll(by: [set])
+    try await run([StatefulSetController(context).run]) {
+      try await api.get(.statefulSets, namespace: "default", name: "db")["status"]["observedGeneration"] == 1
+    }
+  }
+
+  @Test("gives no pod a claim that is about to go with an earlier owner", arguments: ["Pod", "StatefulSet", ""])
+  func leavingClaim(owner: String) async throws {
+    try await withContext { context, api in
+      let set = try await createSet(api)
+      let claim = StatefulSetPlan.claims(of: AnyObjectView(set), pod: "db-0")[0]
+      context.informer(.volumeClaims).replaceAll(by: [try await api.create(.volumeClaims, namespace: "default", claim)])
+      if !owner.isEmpty {
+        let reference: Value = [
+          "apiVersion": owner == "Pod" ? "v1" : "apps/v1", "kind": Value(owner), "name": owner == "Pod" ? "db-0" : "db",
+          "uid": "earlier",
+        ]
+        try await api.patch(
+          .volumeClaims, namespace: "default", name: "data-db-0", .merge, ["metadata": ["ownerReferences": [reference]]]
+        )
+      }
+      try await reconcile(set, context, api)
+      #expect(try await api.listMetadata(.pods).count == (owner.isEmpty ? 1 : 0))
+    }
+  }
+
+  @Test("replaces no pod whose revision has the template under another name", arguments: [false, true])
+  func revisionOfAnotherName(hasDuplicate: Bool) async throws {
+    try await withContext { context, api in
+      let set = try await createSet(api)
+      let view = AnyObjectView(set)
+      var revision = try #require(RevisionPlan.decide(view, revisions: [], used: []).create)
+      revision["metadata"]["name"] = "db-first"
+      var revisions = [try await api.create(.controllerRevisions, namespace: "default", revision)]
+      if hasDuplicate {
+        (revision["metadata"]["name"], revision["revision"]) = ("db-second", 2)
+        revisions.append(try await api.create(.controllerRevisions, namespace: "default", revision))
+      }
+      context.informer(.controllerRevisions).replaceAll(by: hasDuplicate ? revisions : [])
+      let running = try await api.create(
+        .pods, namespace: "default",
+        StatefulSetPlan.pod(of: view, 0, template: set["spec"]["template"], revision: "db-first"))
+      context.informer(.pods).replaceAll(by: [running])
+      try await reconcile(set, context, api)
+      #expect(try await api.find(.pods, namespace: "default", name: "db-0") == running)
+      #expect(try await api.listMetadata(.controllerRevisions).count == revisions.count)
+    }
+  }
+}
