@@ -170,6 +170,7 @@ class CSIVolumes(NodeCase):
             self.api.patch("VolumeAttachment", f"{name}/status", {"status": {"attachError": {"message": "full", "errorCode": 8}}})
             status = self.wait_for_pod("late", lambda pod: pod["status"]["phase"] == "Failed")["status"]
             self.assertEqual(status["reason"], "VolumeAttachmentLimitExceeded")
+            self.assertNotIn("DisruptionTarget", [condition["type"] for condition in status["conditions"]])
             self.assertEqual(self.registered(node)[0]["allocatable"], {"count": 1})
             self.wait_until_released(node)
 

@@ -23,7 +23,7 @@ extension PodLifecycle {
   /// what its containers left (records, logs) stays to be seen.
   mutating func wind(down plan: inout Plan) {
     let running = plan.running
-    stop(running, grace: eviction == nil ? plan.pod.graceSeconds : evictionGraceSeconds, &plan)
+    stop(running, grace: eviction?.graceSeconds ?? plan.pod.graceSeconds, &plan)
     guard running.isEmpty else { return }
     for sandbox in plan.sandboxes where sandbox.isReady { plan.act(.stopSandbox(sandbox.id)) }
   }

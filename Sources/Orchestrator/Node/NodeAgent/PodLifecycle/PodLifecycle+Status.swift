@@ -149,7 +149,7 @@ extension PodLifecycle {
   private func phase(
     _ plan: Plan, _ initStatuses: [Value], _ statuses: [Value]
   ) -> (phase: String, reason: String?, message: String?) {
-    if let eviction, !plan.pod.isDeleted, plan.running.isEmpty { return ("Failed", evictionReason, eviction) }
+    if let eviction, !plan.pod.isDeleted, plan.running.isEmpty { return ("Failed", eviction.reason, eviction.message) }
     if plan.isOverdue, !plan.pod.isDeleted, plan.running.isEmpty {
       return ("Failed", Plan.deadlineReason, Plan.deadlineMessage)
     }
@@ -261,8 +261,8 @@ extension PodLifecycle {
       condition(
         "ContainersReady", notReady == nil, reason: notReady?.reason, message: notReady?.message),
     ]
-    if phase == "Failed", isEvictionDisruption,
-      let message = eviction ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil)
+    if phase == "Failed", eviction?.isDisruption != false,
+      let message = eviction?.message ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil)
     {
       own.append(condition("DisruptionTarget", true, reason: "TerminationByKubelet", message: message))
     }

@@ -124,13 +124,8 @@ public struct PodLifecycle: Sendable {
   /// When ends were seen that lie in the future by their own time: the clock has been set back since.
   var futureEnds: [ContainerID: Timestamp] = [:]
   private var hasAnnouncedDeadline = false
-  /// Why the node doesn't keep the pod; nil while it does.
-  private(set) var eviction: String?
-  private(set) var evictionReason: String = "Evicted"
-  /// Whether the pod is evicted for the node's sake, and not for a limit of its own.
-  private(set) var isEvictionDisruption: Bool = true
-  /// What its containers then get to stop, in seconds.
-  private(set) var evictionGraceSeconds = Limits.evictionGraceSeconds
+  /// Nil while the node keeps the pod.
+  private(set) var eviction: Eviction?
   /// The most that its containers get to stop because the node is shutting down, in seconds; nil until it is.
   private(set) var shutdownGraceSeconds: Int64?
   /// The names of containers that have left traces of a run on this node, but no record.
@@ -224,6 +219,14 @@ public struct PodLifecycle: Sendable {
     hasVolumes = true
   }
 
+  /// Why and how the node ends a pod. ``evicted(_:reason:graceSeconds:isDisruption:)`` explains the fields.
+  struct Eviction {
+    let reason: String
+    let message: String
+    let graceSeconds: Int64
+    let isDisruption: Bool
+  }
+
   /// The pod has to go, for a reason of the node's.
   ///
   /// - Parameters:
@@ -233,8 +236,9 @@ public struct PodLifecycle: Sendable {
   public mutating func evicted(
     _ message: String, reason: String = "Evicted", graceSeconds: Int64? = nil, isDisruption: Bool = true
   ) {
-    (eviction, evictionReason, isEvictionDisruption) = (message, reason, isDisruption)
-    evictionGraceSeconds = graceSeconds ?? Limits.evictionGraceSeconds
+    eviction = Eviction(
+      reason: reason, message: message, graceSeconds: graceSeconds ?? Limits.evictionGraceSeconds,
+      isDisruption: isDisruption)
   }
 
   /// The node is shutting down: the containers stop as for a deletion, and none starts. The pod stays, and after the
@@ -302,7 +306,7 @@ public struct PodLifecycle: Sendable {
     if let limit = shutdownGraceSeconds, !plan.running.isEmpty || !pod.isDeleted {
       plan.isFinal = pod.isDeleted || plan.isOverdue || hasFinished || eviction != nil
       plan.hasInitialized = pod.containers.contains { plan.latest($0) != nil }
-      let own = pod.deletionGraceSeconds ?? (eviction == nil ? pod.graceSeconds : evictionGraceSeconds)
+      let own = pod.deletionGraceSeconds ?? eviction?.graceSeconds ?? pod.graceSeconds
       stop(plan.running, grace: min(own, limit), &plan)
     } else if pod.isDeleted {
       terminate(&plan)
