@@ -1,3 +1,4 @@
+import CProcessor
 import EtcdWire
 import Primitives
 
@@ -13,34 +14,44 @@ struct DeletedKeys {
 }
 
 extension Store {
-  /// Keys of a range that are looked up at a time: deleting one invalidates the cursor.
-  private static let keysPerLookup: Int = 1_024
-
   func deleteRange(_ range: KeyRange, at revision: Int64, wantsPrevious: Bool) -> DeletedKeys {
     counts.deletions &+= 1
     var deleted: DeletedKeys = DeletedKeys()
-    func remove(_ record: Record) {
+    func note(_ record: Record) {
       let lease: Int64 = record.lease
       if lease != 0 { detach(record, from: lease) }
-      delete(record, at: revision)
       deleted.count += 1
       guard wantsPrevious else { return }
       deleted.previousBytes += record.encodedSize + 11
       if deleted.previousBytes <= responseLimit { deleted.previous.append(record) }
     }
     if range.isSingleKey {
-      if let record = root.liveRecord(range.key) { remove(record) }
+      guard let record = root.liveRecord(range.key) else { return deleted }
+      note(record)
+      delete(record, at: revision)
       return deleted
     }
+    // A range is deleted leaf by leaf, because searching three trees for each key would take most of the time.
     let count: Int = root.count(range)
+    var tombstones: [Record] = []
     while deleted.count < count {
       var cursor: TreeCursor = root.live.seek(TreeKey(range.key))
-      let records: [Record] = (0..<min(count - deleted.count, Self.keysPerLookup)).map { _ in
-        guard let record = cursor.record else { invariantFailure("a range has fewer keys than were counted") }
-        cursor.advance()
-        return record
+      guard let (leaf, places) = cursor.leafRest, !places.isEmpty else {
+        invariantFailure("a range has fewer keys than were counted")
       }
-      for record in records { remove(record) }
+      let removed: Range<Int> = places.prefix(count - deleted.count)
+      for place in removed { martlet_prefetch(leaf.slots[place], Tree.keyBytes) }
+      var isSpilled: Bool = false
+      for place in removed {
+        let record: Record = Record(address: leaf.slots[place])
+        note(record)
+        let made: Record = makeTombstone(for: record, at: revision)
+        tombstones.append(adopt(tombstone: made))
+        isSpilled = tombstones.last != made
+      }
+      root.live.remove(at: &cursor, count: removed.count, arena)
+      bury(run: tombstones, isSpilled: isSpilled)
+      tombstones.removeAll(keepingCapacity: true)
     }
     return deleted
   }
@@ -60,25 +71,61 @@ extension Store {
   func delete(_ record: Record, at revision: Int64) {
     var (cursor, exists) = root.live.descend(to: TreeKey(record.key))
     invariant(exists, "a record to delete isn't live")
-    let tombstone = Record.makeTombstone(
+    let tombstone: Record = makeTombstone(for: record, at: revision)
+    root.live.remove(at: &cursor, arena)
+    bury(tombstone)
+  }
+
+  /// Makes the tombstone that supersedes a live record, and mixes it into the state's hash.
+  private func makeTombstone(for record: Record, at revision: Int64) -> Record {
+    let tombstone: Record = Record.makeTombstone(
       key: record.key, modRevision: revision,
       links: supersede(record, at: revision, version: record.numbers.version &+ 1))
-    root.live.remove(at: &cursor, arena)
     mix(.delete, tombstone)
-    bury(tombstone)
+    return tombstone
+  }
+
+  /// Gives a new tombstone to the arena, and returns it or its spilled copy.
+  private func adopt(tombstone made: Record) -> Record {
+    let tombstone: Record = arena.makeSpilledCopy(of: made) ?? made
+    if tombstone == made { arena.adopt(made) } else { made.deallocate() }
+    return tombstone
   }
 
   /// Inserts a new tombstone, or a spilled copy of it, into the tombstone and event trees.
   func bury(_ made: Record) {
-    let tombstone: Record = arena.makeSpilledCopy(of: made) ?? made
-    if tombstone == made { arena.adopt(made) } else { made.deallocate() }
+    let tombstone: Record = adopt(tombstone: made)
     arena.spillsNodes = tombstone != made
     defer { arena.spillsNodes = false }
-    // Insert after the key's other tombstones of the same revision, to keep them in order of creation.
-    let place = TreeKey(tombstone.key, revision: tombstone.modRevision &+ 1)
-    var cursor = root.tombstones.descend(to: place).0
+    var cursor: TreeCursor = place(for: tombstone)
     root.tombstones.insert(
       at: &cursor, tombstone.address, key: TreeKey(tombstone.key, revision: tombstone.modRevision), arena)
     appendEvent(tombstone)
+  }
+
+  /// Inserts adopted tombstones of one revision, sorted by key, into the tombstone and event trees.
+  private func bury(run: [Record], isSpilled: Bool) {
+    arena.spillsNodes = isSpilled
+    defer { arena.spillsNodes = false }
+    var rest: ArraySlice<Record> = run[...]
+    while let first = rest.first {
+      var cursor: TreeCursor = place(for: first)
+      // The keys of earlier deletions may stand between those of the run.
+      var next: TreeCursor = cursor
+      next.normalize()
+      let adjacent: Int =
+        next.record.map { next in 1 + rest.dropFirst().prefix { $0.key.precedes(next.key) }.count } ?? rest.count
+      rest.removeFirst(root.tombstones.insert(at: &cursor, run: rest.prefix(adjacent), arena))
+    }
+    rest = run[...]
+    while !rest.isEmpty {
+      var cursor: TreeCursor = root.events.pastTheEnd()
+      rest.removeFirst(root.events.insert(at: &cursor, run: rest, arena))
+    }
+  }
+
+  /// The place behind the key's other tombstones of the same revision, which keeps them in order of creation.
+  private func place(for tombstone: Record) -> TreeCursor {
+    root.tombstones.descend(to: TreeKey(tombstone.key, revision: tombstone.modRevision &+ 1)).0
   }
 }

@@ -133,6 +133,8 @@ static inline void remove_free(struct block *block) {
 static struct block *add_region(void) {
   struct region *region = mmap(NULL, region_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (region == MAP_FAILED) fail("out of memory");
+  // A state of this size is worth large pages, also while one long entry makes it grow.
+  if (newest) madvise(region, region_bytes, MADV_HUGEPAGE);
   region->older = newest;
   newest = region;
   struct block *block = at(region, sizeof *region);

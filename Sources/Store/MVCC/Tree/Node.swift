@@ -145,40 +145,23 @@ struct Node: Equatable {
 // MARK: Entries
 
 extension Node {
-  /// Makes room for an entry at `index`. Its fields are the caller's to fill.
+  /// Makes room for `width` entries at `index`. Their fields are the caller's to fill.
   @inline(__always)
-  func openGap(at index: Int) {
-    let count = self.count
-    let moved = count &- index
-    if moved > 0 {
-      (heads + (index &+ 1)).update(from: heads + index, count: moved)
-      (slots + (index &+ 1)).update(from: slots + index, count: moved)
-      if height > 0 {
-        (children + (index &+ 1)).update(from: children + index, count: moved)
-        (totals + (index &+ 1)).update(from: totals + index, count: moved)
-      }
-    }
-    self.count = count &+ 1
+  func openGap(at index: Int, width: Int = 1) {
+    if index < count { copyEntries(self, from: index, to: index &+ width, count: count &- index) }
+    count &+= width
   }
 
-  /// Takes the entry at `index` out.
-  func closeGap(at index: Int) {
-    let count = self.count
-    let moved = count &- index &- 1
-    if moved > 0 {
-      (heads + index).update(from: heads + (index &+ 1), count: moved)
-      (slots + index).update(from: slots + (index &+ 1), count: moved)
-      if height > 0 {
-        (children + index).update(from: children + (index &+ 1), count: moved)
-        (totals + index).update(from: totals + (index &+ 1), count: moved)
-      }
-    }
-    self.count = count &- 1
+  /// Takes `width` entries out, from `index` on.
+  func closeGap(at index: Int, width: Int = 1) {
+    count &-= width
+    if index < count { copyEntries(self, from: index &+ width, to: index, count: count &- index) }
   }
 
   /// Copies `count` entries of `source` from `from` on to `index` on. Entries there are
   /// overwritten; counts, totals and prefixes are the caller's. Within one node the ranges may
   /// overlap.
+  @inline(__always)
   func copyEntries(_ source: Node, from: Int, to index: Int, count: Int) {
     (heads + index).update(from: source.heads + from, count: count)
     (slots + index).update(from: source.slots + from, count: count)

@@ -94,22 +94,57 @@ extension Tree {
     insert(at: &cursor, element, key: TreeKey(word: word), arena)
   }
 
-  /// Takes the element at `cursor` out. It must still be readable: its key may have to be compared.
-  mutating func remove(at cursor: inout TreeCursor, _ arena: Arena) {
+  /// Inserts the first records of a sorted run before the place at `cursor`: as many as the leaf has room for, and at
+  /// least one.
+  ///
+  /// - Parameter run: not empty. All of it must belong at that place.
+  /// - Returns: how many were inserted.
+  mutating func insert(at cursor: inout TreeCursor, run: ArraySlice<Record>, _ arena: Arena) -> Int {
+    let first: Record = run[run.startIndex]
+    let count: Int = min(run.count, cursor.leafRest.map { Node.capacity &- $0.leaf.count } ?? 0)
+    guard count > 1 else {
+      insert(at: &cursor, first.address, key: TreeKey(first.key, revision: first.modRevision), arena)
+      return 1
+    }
+    makeWritable(&cursor, arena)
+    let step: TreeCursor.Step = cursor[cursor.depth &- 1]
+    let leaf: Node = step.node
+    if !order.hasWords {
+      // A prefix that both ends of the run share is shared by all of it.
+      _ = leaf.headForEntry(first.key)
+      _ = leaf.headForEntry(run[run.startIndex + count - 1].key)
+    }
+    leaf.openGap(at: step.index, width: count)
+    for (index, record) in zip(step.index..., run.prefix(count)) {
+      leaf.slots[index] = record.address
+      leaf.heads[index] =
+        order.hasWords ? UInt64(bitPattern: record.modRevision) : Node.head(of: record.key, at: leaf.prefixLength)
+    }
+    leaf.recount()
+    for level in (0..<cursor.depth &- 1).reversed() {
+      refresh(cursor[level].node, cursor[level].index, cursor[level &+ 1].node)
+      cursor[level].node.total &+= count
+    }
+    return count
+  }
+
+  /// Takes `count` elements of one leaf out, from `cursor` on. They must still be readable: their keys may have to be
+  /// compared.
+  mutating func remove(at cursor: inout TreeCursor, count: Int = 1, _ arena: Arena) {
     makeWritable(&cursor, arena)
     var level = cursor.depth &- 1
     let leaf = cursor[level]
-    leaf.node.closeGap(at: leaf.index)
-    leaf.node.total &-= 1
+    leaf.node.closeGap(at: leaf.index, width: count)
+    leaf.node.total &-= count
 
     while level > 0 {
       let node = cursor[level].node
       let wasFirst = cursor[level].index == 0
       level &-= 1
       let parent = cursor[level]
-      parent.node.total &-= 1
+      parent.node.total &-= count
       if node.count == 0 {
-        // Only a node of the right edge can be this small without having merged before.
+        // A whole leaf was removed, or the node is at the right edge, where it needn't have merged before.
         arena.retire(node)
         parent.node.closeGap(at: parent.index)
         continue

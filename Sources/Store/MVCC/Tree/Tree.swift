@@ -32,7 +32,7 @@ import Primitives
 // quarter moves: keys that grow within a directory are the second most common pattern there is.
 //
 // What is left out: parent and sibling pointers, which copying can't afford (cursors keep their
-// path), and bulk deletion, which would have to look at each record anyway.
+// path), and the removal of whole subtrees, since each deleted record needs a tombstone anyway.
 
 /// How a tree's elements are ordered.
 enum TreeOrder: UInt8 {
@@ -123,6 +123,8 @@ extension Tree {
 
   /// How much of a record is asked for before it is looked at.
   static let recordBytes = 320
+  /// How much of a record is asked for where its value isn't needed.
+  static let keyBytes: Int = 128
 
   /// Among the entries from `first` on whose heads equal the key's, the search goes by elements.
   private static func lowerBoundByElement(
