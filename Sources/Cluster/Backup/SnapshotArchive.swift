@@ -6,6 +6,7 @@ import KubeAPI
 import Linux
 import Machines
 import Primitives
+import SnapshotStorage
 
 /// A cluster's backup in one file: a plain tar archive of a manifest, the cluster's keys and the store's snapshot.
 /// `Docs/Internals/Formats/Cluster.md` describes the format.
@@ -49,10 +50,8 @@ public struct SnapshotArchive {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
     try encoder.encode(manifest).write(to: URL(filePath: "\(folder)/\(manifestName)"))
-    try write(path) { file in
-      try tar.run(["-cf", "-", "-C", folder, manifestName] + manifest.sha256.keys.sorted()) {
-        try file.write(contentsOf: $0)
-      }
+    try write(path) { append in
+      try tar.run(["-cf", "-", "-C", folder, manifestName] + manifest.sha256.keys.sorted(), receive: append)
     }
   }
 
@@ -106,9 +105,7 @@ public struct SnapshotArchive {
 
   /// Writes the store's snapshot to a new file.
   public func extractStore(to target: String) throws {
-    try Self.write(target) { file in
-      try read(Self.storeName, mostBytes: manifest.storeBytes) { try file.write(contentsOf: $0) }
-    }
+    try Self.write(target) { append in try read(Self.storeName, mostBytes: manifest.storeBytes, receive: append) }
   }
 
   private func read(_ member: String, mostBytes: Int64, receive: (Data) throws -> Void) throws {
@@ -133,12 +130,16 @@ public struct SnapshotArchive {
     StartFailure("\(path) is damaged: \(how); use another snapshot")
   }
 
-  /// Makes a file of mode 0600, lets `fill` write it, and syncs it.
-  private static func write(_ path: String, fill: (FileHandle) throws -> Void) throws {
+  /// Makes a file of mode 0600, lets `fill` append to it, and syncs it.
+  private static func write(_ path: String, fill: (_ append: (Data) throws -> Void) throws -> Void) throws {
     let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw StartFailure("cannot write \(path): \(errorText(errno))") }
     let file = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
-    try fill(file)
+    var sync: GradualSync = GradualSync(descriptor: descriptor)
+    try fill { bytes in
+      try file.write(contentsOf: bytes)
+      guard sync.wrote(bytes.count) else { throw StartFailure("cannot sync \(path): \(errorText(errno))") }
+    }
     try file.synchronize()
   }
 

@@ -5,6 +5,7 @@ import EtcdProto
 import Foundation
 import Glibc
 import Primitives
+import SnapshotStorage
 
 /// Downloads a snapshot to a file. The file appears only once it is complete and durable.
 public struct SnapshotDownload {
@@ -45,9 +46,11 @@ public struct SnapshotDownload {
     // The last bytes received, which may turn out to be the checksum.
     var tail: [UInt8] = []
     var size = 0
+    var sync: GradualSync = GradualSync(descriptor: descriptor)
     while let piece = try await stream.next() {
       let bytes = [UInt8](piece.blob)
       try write(bytes, to: descriptor, part)
+      guard sync.wrote(bytes.count) else { throw failure("could not sync \(part)") }
       size += bytes.count
       tail += bytes
       if tail.count > Self.checksumBytes {
