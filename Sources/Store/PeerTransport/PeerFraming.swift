@@ -126,22 +126,36 @@ package struct PeerRefusal: Error, Equatable, CustomStringConvertible {
 package enum PeerFrame {
   package static let headerSize = 8
 
+  /// Appends a frame to a channel's buffer. Payloads go straight there, and only what surrounds them passes through
+  /// `scratch`.
   static func write(_ message: PeerMessage, into buffer: inout ByteBuffer, scratch: inout [UInt8]) {
-    scratch.removeAll(keepingCapacity: true)
-    append(message, to: &scratch)
-    buffer.writeBytes(scratch)
+    let start: Int = buffer.writerIndex
+    buffer.reserveCapacity(minimumWritableBytes: message.payloadBytes + Limits.framingBytes)
+    scratch.append(littleEndian: 0 as UInt64)
+    func move(_ bytes: inout [UInt8]) {
+      buffer.writeBytes(bytes)
+      bytes.removeAll(keepingCapacity: true)
+    }
+    message.encode(into: &scratch) { payload, before in
+      move(&before)
+      buffer.writeBytes(payload)
+    }
+    move(&scratch)
+    let end: Int = buffer.writerIndex
+    buffer.withVeryUnsafeMutableBytes { fillHeader(of: UnsafeMutableRawBufferPointer(rebasing: $0[start..<end])) }
   }
 
   package static func append(_ message: PeerMessage, to bytes: inout [UInt8]) {
     let start = bytes.count
     bytes.append(littleEndian: 0 as UInt64)
     message.encode(into: &bytes)
-    bytes.withUnsafeMutableBytes { bytes in
-      let body = UnsafeRawBufferPointer(rebasing: bytes[(start + headerSize)...])
-      let checksum = CRC32C.checksum(body)
-      let header = UInt64(UInt32(body.count)) | UInt64(checksum) << 32
-      bytes.storeBytes(of: header.littleEndian, toByteOffset: start, as: UInt64.self)
-    }
+    bytes.withUnsafeMutableBytes { fillHeader(of: UnsafeMutableRawBufferPointer(rebasing: $0[start...])) }
+  }
+
+  private static func fillHeader(of frame: UnsafeMutableRawBufferPointer) {
+    let body: UnsafeRawBufferPointer = UnsafeRawBufferPointer(rebasing: frame[headerSize...])
+    let header: UInt64 = UInt64(UInt32(body.count)) | UInt64(CRC32C.checksum(body)) << 32
+    frame.storeBytes(of: header.littleEndian, as: UInt64.self)
   }
 
   /// Makes room for the rest of a frame that has begun, so that its bytes aren't moved each time the buffer doubles.
@@ -182,6 +196,10 @@ enum Limits {
   static let queuedBytes = 64 << 20
   /// Messages are joined into one write up to this size. A buffer that grew further would be copied and faulted in anew.
   static let writeBytes = 256 << 10
+  /// A link keeps a buffer up to this size for its next write.
+  static let keptBytes: Int = 64 << 10
+  /// The room that is made for a frame beside its payloads: the headers of a few entries.
+  static let framingBytes: Int = 256
   /// The most room that is made for a frame before its bytes are there.
   static let reservedBytes = 2 << 20
   /// Bytes that a thread may write to a peer by itself. More would hold up the thread that runs the

@@ -36,8 +36,12 @@ final class PeerLink: @unchecked Sendable {
   private var handshakeTimeout: TimeAmount = Limits.firstHandshake
   private var buffer = ByteBuffer()
   private var scratch: [UInt8] = []
-  /// Bytes handed to the channel that it has not written yet.
+  /// Bytes handed to the channel that it may not have written yet.
   private var unwritten = 0
+  /// The part of `unwritten` that no promise covers yet.
+  private var untracked: Int = 0
+  /// Whether the outlet writes to this connection's socket, too.
+  private var sharesSocket: Bool = false
   /// A duplicate of the socket that is being greeted, for the outlet; owned here until then.
   private var duplicateDescriptor: Int32?
   /// Whether the member is of an earlier release, which must not be told where this one listens.
@@ -83,17 +87,28 @@ final class PeerLink: @unchecked Sendable {
 
   func flush() {
     guard case .open(let channel) = state, buffer.readableBytes > 0 else { return }
-    let bytes = buffer
-    let count = bytes.readableBytes
-    unwritten += count
-    meter.sent(count)
-    buffer = ByteBuffer()
-    let bound = NIOLoopBound(self, eventLoop: loop)
+    var bytes: ByteBuffer = exchange(&buffer, with: ByteBuffer())
+    unwritten += bytes.readableBytes
+    untracked += bytes.readableBytes
+    meter.sent(bytes.readableBytes)
+    // The outlet must learn when each write is done. Without it, a promise now and then is enough to bound the queue.
+    let promise: EventLoopPromise<Void>? = sharesSocket || untracked >= Limits.writeBytes ? trackWrite() : nil
+    channel.pipeline.syncOperations.writeAndFlush(NIOAny(bytes), promise: promise)
+    guard bytes.capacity <= Limits.keptBytes else { return }
+    bytes.clear()
+    buffer = bytes
+  }
+
+  /// Returns a promise for the next write, which completes after all earlier ones.
+  private func trackWrite() -> EventLoopPromise<Void> {
+    let count: Int = exchange(&untracked, with: 0)
+    let promise: EventLoopPromise<Void> = loop.makePromise()
     outlet.beginWrite()
-    channel.writeAndFlush(bytes).whenComplete { [outlet] _ in
-      bound.value.unwritten -= count
+    promise.futureResult.assumeIsolatedUnsafeUnchecked().whenComplete { [self] _ in
+      unwritten -= count
       outlet.finishHandOver()
     }
+    return promise
   }
 
   /// Writes what the outlet could not put into the socket.
@@ -181,6 +196,7 @@ final class PeerLink: @unchecked Sendable {
         return
       }
       state = .open(channel)
+      sharesSocket = duplicateDescriptor != nil
       outlet.open(duplicateDescriptor)
       duplicateDescriptor = nil
       retryDelay = Limits.shortestRetry
@@ -191,7 +207,7 @@ final class PeerLink: @unchecked Sendable {
       sampling = loop.scheduleRepeatedTask(
         initialDelay: Limits.roundTripInterval, delay: Limits.roundTripInterval
       ) { [meter] _ in meter.sample(channel) }
-      unwritten = 0
+      (unwritten, untracked) = (0, 0)
       buffer.clear()
       // Start scripts wait for etcd's words, here and at a refusal.
       let words: String = "established TCP streaming connection with remote peer"

@@ -223,22 +223,25 @@ public final class PeerNetwork: PeerSender {
       switch link.outlet.send(messages, to: id) {
       case .sent: continue
       case .handOver:
-        let taken = messages.compactMap { $0.to == id ? $0.message : nil }
-        for case .snapshotChunk(let chunk) in taken { sentSnapshots.note(chunk, peer: id) }
-        handOver(to: link) { link in for message in taken { link.enqueue(message) } }
+        for case (id, .snapshotChunk(let chunk)) in messages { sentSnapshots.note(chunk, peer: id) }
+        let isNow: Bool = link.loop.inEventLoop && link.outlet.mayWriteAtOnce(messages, to: id)
+        handOver(to: link, isNow: isNow) { link in for case (id, let message) in messages { link.enqueue(message) } }
       case .handOverBytes(let rest, let connection):
-        handOver(to: link) { $0.enqueue(rest: rest, of: connection) }
+        handOver(to: link, isNow: false) { $0.enqueue(rest: rest, of: connection) }
       }
     }
   }
 
   /// Lets a link's event loop write.
-  private func handOver(to link: PeerLink, _ enqueue: @escaping @Sendable (PeerLink) -> Void) {
-    link.perform { link in
+  ///
+  /// - Parameter isNow: whether the caller is that loop, and writes without a task.
+  private func handOver(to link: PeerLink, isNow: Bool, _ enqueue: @escaping @Sendable (PeerLink) -> Void) {
+    @Sendable func write(_ link: PeerLink) {
       enqueue(link)
       link.flush()
       link.outlet.finishHandOver()
     }
+    if isNow { write(link) } else { link.perform(write) }
   }
 
   /// Closes every connection and frees the event loops.

@@ -57,6 +57,8 @@ final class PeerOutlet: Sendable {
       for position in first..<messages.count where messages[position].to == peer {
         let message = messages[position].message
         room -= message.payloadBytes
+        // The hand-over logs the progress of a snapshot, however short the chunk.
+        if case .snapshotChunk = message { room = -1 }
         guard room >= 0 else {
           state.queued += 1
           return .handOver
@@ -86,6 +88,15 @@ final class PeerOutlet: Sendable {
   }
 
   // MARK: The event loop's side
+
+  /// Whether the loop may write messages that it has just handed over to itself, without a task: they are small, and
+  /// overtake nothing.
+  func mayWriteAtOnce(_ messages: [(to: NodeID, message: PeerMessage)], to peer: NodeID) -> Bool {
+    let bytes: Int = messages.indices.reduce(0) {
+      $0 + (messages[$1].to == peer ? messages[$1].message.payloadBytes : 0)
+    }
+    return bytes <= Limits.directBytes && state.withLock { $0.queued == 1 }
+  }
 
   /// The loop has taken one hand-over.
   func finishHandOver() { state.withLock { $0.queued -= 1 } }
@@ -117,14 +128,13 @@ final class PeerOutlet: Sendable {
 
 extension PeerMessage {
   /// The bulk of the message in bytes; headers don't count.
-  fileprivate var payloadBytes: Int {
+  var payloadBytes: Int {
     switch self {
     case .raft(let message):
       guard case .append(let append) = message.body else { return 0 }
       return append.entries.reduce(0) { $0 + $1.payload.count }
     case .forward(let payload), .forwardInTerm(_, let payload): return payload.count
-    // However short: the hand-over logs the progress of a transfer.
-    case .snapshotChunk: return .max
+    case .snapshotChunk(let chunk): return chunk.bytes.count
     case .forwardRefused, .leaseQuery, .leaseAnswer, .snapshotProgress, .clusterRequest,
       .clusterAnswer, .stateQuestion, .stateAnswer, .stateVerdict:
       return 0

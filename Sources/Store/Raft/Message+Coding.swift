@@ -34,6 +34,11 @@ extension Message {
   /// Appends the wire form. O(size).
   public func encode(into bytes: inout [UInt8]) {
     bytes.reserveCapacity(bytes.count + encodedSize)
+    encode(into: &bytes) { $1.append(contentsOf: $0) }
+  }
+
+  /// Appends the wire form, but leaves each entry's payload to `appendPayload`, which may put it elsewhere.
+  public func encode(into bytes: inout [UInt8], appendPayload: (_ payload: [UInt8], _ bytes: inout [UInt8]) -> Void) {
     switch body {
     case .preVoteRequest(let request): encode(request, kind: .preVoteRequest, into: &bytes)
     case .voteRequest(let request): encode(request, kind: .voteRequest, into: &bytes)
@@ -48,7 +53,7 @@ extension Message {
         // The payload's length and the kind take half a word each.
         let lengthAndKind = UInt64(UInt32(entry.payload.count)) | UInt64(entry.kind.rawValue) << 32
         bytes.append(littleEndian: [entry.term.rawValue, lengthAndKind])
-        bytes.append(contentsOf: entry.payload)
+        appendPayload(entry.payload, &bytes)
       }
     case .appendAccepted(let index): encode(index.rawValue, kind: .appendAccepted, into: &bytes)
     case .appendRejected(let rejection):

@@ -36,7 +36,8 @@ import Testing
     var roster = ClusterRoster(members: [])
 
     /// - Parameter isForgotten: whether the second member has never heard of the first.
-    static func start(isForgotten: Bool = false) async throws -> Pair {
+    /// - Parameter loop: the event loop of the first member, whose connections then count as encrypted.
+    static func start(isForgotten: Bool = false, encryptingOn loop: (any EventLoop)? = nil) async throws -> Pair {
       var pair = Pair()
       let ports = try [Loopback.freePort(), Loopback.freePort()]
       pair.roster.members = ports.enumerated().map { index, port in
@@ -50,8 +51,9 @@ import Testing
         let network = PeerNetwork(
           settings: PeerNetwork.Settings(
             cluster: 7, member: NodeID(UInt64(own + 1)), listen: [("127.0.0.1", Int(ports[own]))],
-            roster: roster),
-          threads: 4, log: Logger(label: "test"))
+            roster: roster,
+            security: loop.map { _ in .init(accepted: { _, _, _ in true }, dialled: { _, _, _, _ in true }) }),
+          eventLoop: own == 0 ? loop : nil, threads: 4, log: Logger(label: "test"))
         let receiver = Receiver()
         pair.networks.append(network)
         pair.receivers.append(receiver)
@@ -94,6 +96,26 @@ import Testing
       try await Task.sleep(for: .milliseconds(5))
     }
     #expect(pair.receivers[1].received.withLock { $0 } == sent)
+    await pair.stop()
+  }
+
+  @Test(.timeLimit(.minutes(1))) func theLinksOwnLoopOvertakesNothingAndKeepsItsQueueCounted() async throws {
+    let loop = MultiThreadedEventLoopGroup.singleton.next()
+    let pair = try await Pair.start(encryptingOn: loop)
+    try await pair.awaitConnection()
+    // Together the rounds exceed what a link may queue, so bytes that were never counted as written would drop
+    // messages.
+    for round in 0..<Limits.queuedBytes / 2_000_000 + 2 {
+      let sent = (0..<100).map { number in
+        PeerMessage.forward(
+          payload: [UInt8](repeating: UInt8(round + number), count: number % 10 == 5 ? 50_000 : 20_000))
+      }
+      try await loop.submit { for message in sent { pair.networks[0].send([(to: NodeID(2), message: message)]) } }.get()
+      while pair.receivers[1].received.withLock({ $0.count }) < sent.count {
+        try await Task.sleep(for: .milliseconds(2))
+      }
+      #expect(pair.receivers[1].received.withLock { exchange(&$0, with: []) } == sent)
+    }
     await pair.stop()
   }
 

@@ -92,18 +92,21 @@ extension PeerMessage {
   }
 
   /// Appends the message in the form that `Docs/Internals/Formats.md` gives under "Between members".
-  public func encode(into bytes: inout [UInt8]) {
+  public func encode(into bytes: inout [UInt8]) { encode(into: &bytes) { $1.append(contentsOf: $0) } }
+
+  /// Appends the message, but leaves commands and snapshot data to `appendPayload`, which may put them elsewhere.
+  public func encode(into bytes: inout [UInt8], appendPayload: (_ payload: [UInt8], _ bytes: inout [UInt8]) -> Void) {
     switch self {
     case .raft(let message):
       bytes.append(Kind.raft.rawValue)
-      message.encode(into: &bytes)
+      message.encode(into: &bytes, appendPayload: appendPayload)
     case .forward(let payload):
       bytes.append(Kind.forward.rawValue)
-      bytes.append(contentsOf: payload)
+      appendPayload(payload, &bytes)
     case .forwardInTerm(let term, let payload):
       bytes.append(Kind.forwardInTerm.rawValue)
       bytes.append(littleEndian: term.rawValue)
-      bytes.append(contentsOf: payload)
+      appendPayload(payload, &bytes)
     case .forwardRefused(let sequence):
       bytes.append(Kind.forwardRefused.rawValue)
       bytes.append(littleEndian: sequence)
@@ -153,7 +156,7 @@ extension PeerMessage {
       bytes.append(littleEndian: chunk.offset)
       bytes.append(littleEndian: chunk.fileBytes)
       bytes.append(littleEndian: chunk.fileChecksum)
-      bytes.append(contentsOf: chunk.bytes)
+      appendPayload(chunk.bytes, &bytes)
     case .snapshotProgress(let index, let offset, let accepted):
       bytes.append(Kind.snapshotProgress.rawValue)
       bytes.append(littleEndian: index.rawValue)
