@@ -43,6 +43,8 @@ final class CoreCluster {
   /// What all members have logged.
   private(set) var warnings: [String] = []
   private(set) var recordedRepairs = 0
+  /// The status that each member has published last.
+  private(set) var published: [Int: ReplicaStatus] = [:]
   private(set) var cores: [ReplicaCore] = []
   private var disks: [ReplicaDisk] = []
   /// What lies under each member.
@@ -160,6 +162,7 @@ final class CoreCluster {
         let effects = cores[member].takeEffects()
         if effects.isEmpty, !cores[member].hasMaintenance { continue }
         isBusy = true
+        if let status = effects.published?.status { published[member] = status }
         warnings += effects.warnings.map(\.message)
         for delivery in effects.deliveries { delivery.sink.deliver(delivery.replies) }
         for (to, message) in effects.sends {

@@ -130,6 +130,8 @@ public struct ReplicaCore {
   var effects = Effects()
   var counters = ReplicaStatus.Counters()
   var statusChanged = true
+  /// What `publishRequestCounts` saw at the last tick.
+  private var requestCounts: (events: UInt64, pending: Int) = (0, 0)
   /// Whether entries were applied since the last root was published.
   var hasApplied = false
   public internal(set) var failure: ReplicaFailure?
@@ -246,11 +248,20 @@ public struct ReplicaCore {
     noteFileReads()
     dropOldTail()
     checkFiles()
+    publishRequestCounts()
     guard longEntry == nil else { return }
     if isOverQuota || cluster.has(.noSpace) { noteSpace() }
     clearAlarmsOfAbsentMembers()
     measureSpillRoom()
     maintenanceDue = true
+  }
+
+  /// Publishes the counters that move while nothing is applied. Without a quorum, alerts depend on them.
+  private mutating func publishRequestCounts() {
+    let counts: (events: UInt64, pending: Int) = (
+      counters.readRounds + counters.readsFailed + proposals.failedCommands, proposals.waitingCommands
+    )
+    if exchange(&requestCounts, with: counts) != counts { statusChanged = true }
   }
 
   /// The connection to `peer` was reset. If it led, its death needn't wait for a time-out.
