@@ -30,7 +30,7 @@ import Testing
           heldSteps += 1
           continue
         }
-        groupCommit.proposed(commands: waiting, through: committed.next, at: now)
+        groupCommit.proposed(commands: waiting, bytes: waiting * 300, through: committed.next, at: now)
         groups.append(waiting)
         (waiting, syncEnd) = (0, step + 10)
       }
@@ -64,6 +64,26 @@ import Testing
     var slow = Leader()
     slow.run(steps: 20_000) { step, _ in step % 200 < 2 ? 1 : 0 }
     #expect(slow.heldSteps == 0)
+  }
+
+  @Test func aSteadyStreamFormsGroupsOfHalfAnInterval() {
+    var leader = Leader()
+    // 20,000 a second, which are 100 in the interval of ten syncs.
+    leader.run(steps: 15_000) { _, _ in 1 }
+    #expect(leader.groups.suffix(20).allSatisfy { (45...55).contains($0) })
+  }
+
+  @Test(arguments: [32, 100, 400]) func manyClientsThatWaitForAnswersKeepTheLogBusy(clients: Int) {
+    var leader = Leader()
+    // The clients take as long for all their answers as two syncs do.
+    var returning = clients
+    let perStep = (clients + 19) / 20
+    leader.run(steps: 40_000) { _, answered in
+      returning += answered
+      defer { returning = max(0, returning - perStep) }
+      return min(returning, perStep)
+    }
+    #expect(leader.groups.reduce(0, +) > 40_000 * clients / 20 * 9 / 10)
   }
 
   @Test func aHeldWriteIsProposedAtTheDeadline() throws {

@@ -16,6 +16,8 @@ import Primitives
 ///   commands overlap, the leader occasionally *probes*: it waits a whole interval. Clients that wait for answers send
 ///   nothing more during a probe. Other clients keep sending, and from then on the group size follows their rate. Below
 ///   a few commands per interval, the leader stops waiting.
+/// - A group that is large enough doesn't wait for the rest. It is half of what the last probe collected: clients that
+///   wait for answers then form two groups, of which one is synced while the other's clients work.
 ///
 /// The interval counts from the last proposal, and is a multiple of the time that a sync takes: a fast disk keeps its
 /// low latency.
@@ -24,13 +26,12 @@ struct GroupCommit {
     /// With fewer concurrent commands than this, the leader doesn't wait. Otherwise one busy client would be delayed by
     /// another's occasional write.
     static let fewestCommands = 4
-    /// This many commands, or bytes, justify a sync. Waiting for more would leave the disk and the clients idle in
-    /// turn.
-    static let enoughCommands = 16
-    static let enoughBytes = 128 << 10
+    /// The least and the most that count as a large enough group. A probe ends at the upper bounds.
+    static let enoughCommands: ClosedRange<Int> = 16...256
+    static let enoughBytes: ClosedRange<Int> = (128 << 10)...(1 << 20)
     /// The interval, in syncs.
     static let syncsPerInterval: UInt64 = 10
-    /// The least time between two probes, which then delay about one in a thousand commands of busy clients.
+    /// The least time between two probes, which then delay a few in a thousand commands of busy clients.
     static let probeNanoseconds: UInt64 = 500_000_000
     /// A probe requires this many overlaps within `probeNanoseconds`, which takes at least a hundred commands. A single
     /// client causes no overlaps.
@@ -47,6 +48,9 @@ struct GroupCommit {
   private var unanswered = 0
   /// How many commands the next proposal waits for.
   private var concurrentCommands = 0
+  /// A group with this many commands, or bytes, is proposed at once.
+  private var enoughCommands: Int = Limits.enoughCommands.lowerBound
+  private var enoughBytes: Int = Limits.enoughBytes.lowerBound
   private var isProbing = false
   /// How often, since `countedSince`, a command arrived during a proposal or shared one.
   private var overlaps = 0
@@ -62,20 +66,26 @@ struct GroupCommit {
     overlaps += commands
   }
 
-  mutating func proposed(commands: Int, through index: LogIndex, at now: Instant) {
+  mutating func proposed(commands: Int, bytes: Int, through index: LogIndex, at now: Instant) {
     proposedAt = now
     proposedIndex = index
     unanswered = commands
     overlaps += commands - 1
-    // One small group among large ones may be chance, so lower the estimate by only one.
+    // One small group among large ones may be chance, so lower the estimate by only a sixteenth.
     let isChance = commands >= Limits.fewestCommands && !isProbing
-    concurrentCommands = isChance ? max(commands, min(concurrentCommands, Limits.enoughCommands) - 1) : commands
+    concurrentCommands = isChance ? max(commands, min(concurrentCommands, enoughCommands) * 15 / 16) : commands
+    if isProbing {
+      enoughCommands = max(min(commands, enoughCommands) / 2, Limits.enoughCommands.lowerBound)
+      enoughBytes = max(min(bytes, enoughBytes) / 2, Limits.enoughBytes.lowerBound)
+    }
     isProbing = false
     let counted = now.nanoseconds(since: countedSince)
     guard counted >= Limits.probeNanoseconds else { return }
     isProbing = overlaps >= Limits.overlapsForProbe && counted < 2 * Limits.probeNanoseconds
     (overlaps, countedSince) = (0, now)
-    if isProbing { concurrentCommands = Limits.enoughCommands }
+    guard isProbing else { return }
+    (enoughCommands, enoughBytes) = (Limits.enoughCommands.upperBound, Limits.enoughBytes.upperBound)
+    concurrentCommands = enoughCommands
   }
 
   mutating func synced(nanoseconds: UInt64) {
@@ -85,8 +95,8 @@ struct GroupCommit {
 
   /// The time until which the queued commands wait for more; nil if they should be proposed now.
   func deadline(forCommands commands: Int, bytes: Int, at now: Instant) -> Instant? {
-    guard concurrentCommands >= Limits.fewestCommands, commands < min(concurrentCommands, Limits.enoughCommands),
-      bytes < Limits.enoughBytes
+    guard concurrentCommands >= Limits.fewestCommands, commands < min(concurrentCommands, enoughCommands),
+      bytes < enoughBytes
     else { return nil }
     let end = proposedAt.advanced(byNanoseconds: min(syncNanoseconds * Limits.syncsPerInterval, longestNanoseconds))
     return now < end ? end : nil

@@ -55,11 +55,11 @@ extension ReplicaCore {
   mutating func proposeInbox() {
     // Ask Raft, not `leader`: a message may just have ended a term.
     guard canPropose, let leader = raft.leader else { return }
-    let commands = proposals.unproposedCommands
+    let (commands, bytes): (Int, Int) = (proposals.unproposedCommands, proposals.unproposedBytes)
     proposals.propose(
       to: &raft, leader: leader, sequence: &sequence, namesTerm: cluster.level >= .termsOfForwards, now: now,
       into: &effects)
-    if raft.role == .leader { groupCommit.proposed(commands: commands, through: raft.lastIndex, at: now) }
+    if raft.role == .leader { groupCommit.proposed(commands: commands, bytes: bytes, through: raft.lastIndex, at: now) }
   }
 
   /// Proposes a compaction when the auto-compaction settings call for one.
