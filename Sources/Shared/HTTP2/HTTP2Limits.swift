@@ -98,6 +98,10 @@ public struct HTTP2Limits: Sendable {
   public var minimumPingInterval: Duration?
   public static let idlePingInterval = Duration.seconds(7_200)
   public static let maxPingStrikes = 2
+  /// How long a server holds back the acknowledgement of a PING that follows a small response: see `PongDelay`. It
+  /// leaves with the next write after this time, and by itself within twice this time. Nil acknowledges every PING at
+  /// once.
+  public var pongDelay: Duration?
   /// How long streams may go on after GOAWAY before the connection is closed.
   public var drainTimeout = Duration.seconds(10)
 

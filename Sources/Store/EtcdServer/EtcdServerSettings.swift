@@ -66,6 +66,8 @@ public struct EtcdServerSettings: Sendable {
   public var watchProgressInterval = Duration.seconds(600)
   /// Gives memory that has fallen free back to the system, when a client asks to defragment. May take a while.
   public var releaseMemory: @Sendable () -> Void = {}
+  /// The longest that a busy event loop collects reads for one ReadIndex round: see `ReadWindow`. Zero turns that off.
+  public var longestReadWindow: Duration = .milliseconds(6)
 }
 
 /// Every bound of the client port, and why.
@@ -147,6 +149,8 @@ enum EtcdServerLimits {
   /// Guests leave a quarter of the quota and half of the connections to trusted clients.
   static let reservedQuotaDivisor: UInt64 = 4
   static let reservedConnectionsDivisor: Int = 2
+  /// See `HTTP2Limits.pongDelay`. Twice this is far below the keep-alive timeouts of etcd's clients.
+  static let pongDelay: Duration = .milliseconds(200)
   /// How long a connection may be open without having said what it speaks.
   static let firstBytesTimeout = Duration.seconds(30)
   /// How long an HTTP/1.1 client may take over one request, and a connection be kept without any; etcd's

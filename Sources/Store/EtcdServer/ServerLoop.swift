@@ -37,6 +37,7 @@ final class ServerLoop {
   let coordination: CoordinationService
 
   private let front: any ReplicaFront
+  private let tick: EventLoopTick
   private let proposals: ProposalBatcher
   private let replica: ReplicaRequests
   private let authenticator: Authenticator
@@ -72,6 +73,7 @@ final class ServerLoop {
     responder = context.responder
     pacer = context.pacer
     backgroundJobs = context.backgroundJobs
+    tick = context.tick
     proposals = context.proposals
     replica = context.replica
     authenticator = context.authenticator
@@ -87,7 +89,7 @@ final class ServerLoop {
     health = HealthService(responder: context.responder)
     coordination = CoordinationService(context)
 
-    context.tick.onEnd = { [weak self] in self?.endTick() }
+    tick.onEnd = { [weak self] in self?.endTick() }
     responder.onStreamEnd = { [weak self] in self?.removeStream($0) }
     pacer.onRoom = { [weak self] in self?.resume($0) }
     sink.attach(NIOLoopBound(self, eventLoop: eventLoop))
@@ -158,6 +160,7 @@ final class ServerLoop {
     var limits = HTTP2Limits()
     limits.maxConcurrentStreams = settings.maximumStreams
     limits.minimumPingInterval = settings.minimumPingInterval
+    limits.pongDelay = EtcdServerLimits.pongDelay
     limits.keepAliveInterval = settings.keepAliveInterval
     limits.keepAliveTimeout = settings.keepAliveTimeout
     return limits
@@ -199,7 +202,9 @@ final class ServerLoop {
   }
 
   /// Takes the replies that the writer delivered. The sink calls it on the event loop, once per hop.
-  func received(_ replies: [Reply]) {
+  func received(_ replies: [Reply]) { tick.run { route(replies) } }
+
+  private func route(_ replies: [Reply]) {
     let now = Instant.now
     for reply in replies {
       switch ReplyRecipient(token: reply.token) {
@@ -231,6 +236,7 @@ final class ServerLoop {
     proposals.submit()
     leases.submitRenewals()
     kv.reads.requestReadIndex()
+    responder.flush()
   }
 
   private func keepHouse() {
@@ -369,7 +375,7 @@ extension ServerLoop: GRPCServerDelegate {
     }
   }
 
-  func grpcReadComplete(_ connection: GRPCServerConnection) {}
+  func grpcReadComplete(_ connection: GRPCServerConnection) { kv.reads.didRead(connection) }
 
   func grpcClosed(_ connection: GRPCServerConnection) { connection.isFlushPending = false }
 }

@@ -168,6 +168,7 @@ public struct MemberServer {
     settings.clientURLs = configuration.replica.clientURLs
     settings.maxRequestBytes = configuration.maxRequestBytes
     settings.maxTxnOperations = configuration.maxTransactionOperations
+    settings.longestReadWindow = configuration.replica.groupCommitInterval
     settings.electionTimeout = configuration.replica.electionTimeout
     let shortestLease = (configuration.replica.electionTimeout * 3 / 2).components
     settings.minimumLeaseSeconds = shortestLease.seconds + (shortestLease.attoseconds > 0 ? 1 : 0)

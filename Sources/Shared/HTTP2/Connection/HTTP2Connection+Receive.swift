@@ -280,16 +280,18 @@ extension HTTP2Connection {
     if frame.length != 8 { throw HTTP2Error(.frameSizeError, "PING is not 8 bytes") }
     if frame.stream != 0 { throw HTTP2Error(.protocolError, "PING on a stream") }
     try spendControl()
+    let opaque: UInt64 = loadBigEndian(payload, at: 0)
     if frame.flags & FrameFlags.acknowledgement == 0 {
+      let followsResponse: Bool = pings.forgives
+      defer { pings.forgives = false }
       if let interval = limits.minimumPingInterval,
         !pings.allows(now: now, interval: streams.count > 0 ? interval : HTTP2Limits.idlePingInterval)
       {
         throw HTTP2Error(.enhanceYourCalm, "too_many_pings")
       }
-      writeFrame(FrameType.ping, flags: FrameFlags.acknowledgement, stream: 0, payload)
+      acknowledgePing(opaque, followsResponse: followsResponse)
       return nil
     }
-    let opaque: UInt64 = loadBigEndian(payload, at: 0)
     switch opaque {
     case Self.keepAlivePing:
       keepAliveSentAt = nil

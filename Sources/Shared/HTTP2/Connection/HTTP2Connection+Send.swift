@@ -73,6 +73,7 @@ extension HTTP2Connection {
   /// The glue has received bytes at `now`: the peer lives.
   public func noteReceived(at now: Instant) {
     self.now = now
+    wasSilent = now >= lastReceived.advanced(byNanoseconds: PongDelay.silenceNanoseconds)
     lastReceived = now
     if keepAliveSentAt != nil { keepAliveSentAt = nil }
   }

@@ -166,11 +166,14 @@ public final class HTTP2Connection {
 
   var controlBudget: FloodBudget
   var pings = PingPolicy()
+  var pong: PongDelay = PongDelay()
   var settingsBudget: FloodBudget
   var prematureResetBudget: FloodBudget
   var streamErrorBudget: FloodBudget
   var emptyDataBudget: FloodBudget
   var lastReceived = Instant.origin
+  /// Whether the current read came after `PongDelay.silenceNanoseconds` without any.
+  var wasSilent: Bool = false
   var keepAliveSentAt: Instant?
 
   static let defaultWindow = 65_535

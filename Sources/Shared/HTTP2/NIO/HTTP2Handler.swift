@@ -76,9 +76,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   public var isWritePaused: Bool = false
   /// How many answers to `HTTP2Connection.ping` have come.
   public private(set) var pongs = 0
-  /// Whether a request has begun in this burst.
-  private var hasNewRequest = false
-  private var isPongFlushScheduled = false
+  private var isPongScheduled: Bool = false
 
   public init(connection: HTTP2Connection, delegate: any HTTP2Delegate) {
     self.connection = connection
@@ -266,7 +264,6 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   private func deliver(_ event: HTTP2Connection.Event, of connection: HTTP2Connection, to delegate: any HTTP2Delegate) {
     switch event {
     case .headers(let stream, let endStream):
-      hasNewRequest = connection.role == .server
       delegate.http2(self, headers: connection.headers, on: stream, endStream: endStream)
     case .data(let stream, let bytes, let endStream):
       delegate.http2(self, data: bytes, on: stream, endStream: endStream)
@@ -294,29 +291,25 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
       isInBurst = false
       if let pause = connection.finishRead() { pauseReads(for: pause, context) }
     }
-    if hasNewRequest, isOnlyPongWaiting { flushPongLater(context) } else { flush() }
-    hasNewRequest = false
+    flush()
+    if !isPongScheduled, connection.pong.held != nil { schedulePong(context) }
     context.fireChannelReadComplete()
   }
 
-  private var isOnlyPongWaiting: Bool {
-    connection.output.count == FrameHeader.size + 8 && connection.output.bytes[3] == FrameType.ping
-      && connection.queuedBytes == 0 && !connection.isFailed && drainEnd == nil
-  }
-
-  /// How long the answer to a PING may wait for that to a request.
-  private static let pongDelay = TimeAmount.milliseconds(100)
-
-  /// Go's gRPC client sends a PING behind every response, to measure the path, and mostly along with its next request.
-  /// The answer to that request takes the PING's along, which saves a write.
-  private func flushPongLater(_ context: ChannelHandlerContext) {
-    account(context)
-    if isPongFlushScheduled { return }
-    isPongFlushScheduled = true
-    let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-    context.eventLoop.scheduleTask(in: Self.pongDelay) {
-      bound.value.isPongFlushScheduled = false
-      bound.value.flush()
+  /// Sends the acknowledgement that waits, unless a response takes it along first.
+  private func schedulePong(_ context: ChannelHandlerContext) {
+    guard let delay = connection.limits.pongDelay?.wholeNanoseconds else { return }
+    isPongScheduled = true
+    // The deadline is a multiple of the delay, so that the timers of all connections share one wake-up.
+    let due: Instant = connection.pong.due
+    let deadline: NIODeadline = .uptimeNanoseconds((due.nanoseconds / delay + 1) * delay)
+    context.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) { [self] in
+      guard let context = self.context else { return }
+      isPongScheduled = false
+      if connection.pong.held == nil { return }
+      guard connection.pong.due == due else { return schedulePong(context) }
+      connection.releasePong()
+      flush()
     }
   }
 
@@ -367,6 +360,9 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
         guard let event = connection.takePendingEvent() else { break }
         if let delegate { deliver(event, of: connection, to: delegate) }
         continue
+      }
+      if connection.pong.held != nil, connection.pong.joinsWrite(of: connection.output.count, at: connection.now) {
+        connection.releasePong()
       }
       context.writeAndFlush(wrapOutboundOut(connection.output.takeBuffer()), promise: nil)
     }

@@ -1,5 +1,6 @@
 import HTTP2
 import NIOCore
+import Primitives
 
 /// A channel handler between a client's protocol handler and its socket or TLS handler. It counts the connection's
 /// buffered bytes in `ClientMemory`.
@@ -29,6 +30,8 @@ final class ClientSocket: ChannelDuplexHandler {
   var http2: HTTP2Handler?
   /// Calls that go on when the socket has caught up.
   var waiting: [StreamKey: Call] = [:]
+  /// When responses were last written; nil if the connection has been read since.
+  var answeredAt: Instant?
   /// The socket has not taken the last write.
   private(set) var isBehind: Bool = false
 
@@ -118,8 +121,9 @@ final class ClientSocket: ChannelDuplexHandler {
   private func closeSocket() {
     guard let context else { return }
     let pipeline: ChannelPipeline.SynchronousOperations = context.pipeline.syncOperations
-    if usesTLS { try? pipeline.addHandler(BeforeTLS(), position: .first) }
-    ((try? pipeline.context(handlerType: BeforeTLS.self)) ?? context).close(promise: nil)
+    var beforeTLS: ChannelHandlerContext? { try? pipeline.context(handlerType: BeforeTLS.self) }
+    if usesTLS, beforeTLS == nil { try? pipeline.addHandler(BeforeTLS(), position: .first) }
+    (beforeTLS ?? context).close(promise: nil)
   }
 
   // MARK: Reading
@@ -244,7 +248,12 @@ final class ClientSocket: ChannelDuplexHandler {
   }
 }
 
+extension GRPCServerConnection {
+  /// Nil for the connection of calls that the server makes itself.
+  var clientSocket: ClientSocket? { socket.map { unsafeDowncast($0, to: ClientSocket.self) } }
+}
+
 extension Call {
   /// Nil for calls that the server makes itself.
-  var socket: ClientSocket? { connection.socket.map { unsafeDowncast($0, to: ClientSocket.self) } }
+  var socket: ClientSocket? { connection.clientSocket }
 }

@@ -1,17 +1,15 @@
 import EtcdWire
 import HTTP2
 import MVCC
-import NIOCore
 import Primitives
 import Replica
 
 /// Answers ranges and read-only transactions from a view of the store.
 ///
 /// A serializable read is answered at once, from the published view. A linearizable read waits in a group, and one
-/// ReadIndex round serves the whole group (`ReadPace` says when). A large response, or one
+/// ReadIndex round serves the whole group (`ReadPace` and `ReadWindow` say when). A large response, or one
 /// that needs the disk, is left to `LargeReads`.
 final class KVReads {
-  private let eventLoop: any EventLoop
   private let front: any ReplicaFront
   private let sink: LoopSink
   private let replica: ReplicaRequests
@@ -30,7 +28,7 @@ final class KVReads {
   /// Groups whose round is under way.
   private var pending = PendingReplies<ReadGroup>(for: .reads)
   private var pace = ReadPace()
-  private var isPaceTimerSet = false
+  private var window: ReadWindow
 
   /// Reads that were answered and are not yet in the duration metrics.
   private var answered = ReadTally()
@@ -38,13 +36,13 @@ final class KVReads {
   private var body: [UInt8] = []
 
   init(_ context: LoopContext, largeReads: LargeReads) {
-    eventLoop = context.eventLoop
     front = context.front
     sink = context.sink
     replica = context.replica
     responder = context.responder
     pacer = context.pacer
     tick = context.tick
+    window = ReadWindow(longest: context.settings.longestReadWindow)
     authenticator = context.authenticator
     self.largeReads = largeReads
   }
@@ -96,10 +94,17 @@ final class KVReads {
     tick.scheduleEnd()
   }
 
+  /// Measures how soon a client sends again after its responses.
+  func didRead(_ connection: GRPCServerConnection) {
+    guard let answeredAt = connection.clientSocket?.answeredAt.take() else { return }
+    window.note(answeredAt: answeredAt, readAt: connection.receivedAt)
+  }
+
   /// Begins a ReadIndex round for the waiting reads, if it is time.
   func requestReadIndex() {
     if waiting.isEmpty { return }
     let now = Instant.now
+    if let last = pace.askedAt, let end = window.end(after: last, at: now) { return tick.scheduleEnd(at: end) }
     switch pace.decide(for: waiting.reads.count, at: now) {
     case .ask:
       waiting.askedAt = now
@@ -108,14 +113,7 @@ final class KVReads {
       pace.asked(for: group.reads.count, at: now)
       front.requestRead(token: pending.add(group), sink: sink)
     case .awaitAnswer: break
-    case .wait(let due):
-      if isPaceTimerSet { return }
-      isPaceTimerSet = true
-      let bound = NIOLoopBound(self, eventLoop: eventLoop)
-      eventLoop.scheduleTask(deadline: .uptimeNanoseconds(due.nanoseconds)) {
-        bound.value.isPaceTimerSet = false
-        bound.value.requestReadIndex()
-      }
+    case .wait(let due): tick.scheduleEnd(at: due)
     }
   }
 

@@ -18,7 +18,7 @@ import Replica
 ///
 /// The replica has no clock finer than its heartbeat, so the waiting is done here.
 struct ReadPace {
-  private var askedAt: Instant?
+  private(set) var askedAt: Instant?
   private var count = 0
   /// The last question has no answer yet.
   private var isAsking = false

@@ -32,10 +32,10 @@ struct LoopContext {
     self.settings = settings
     self.front = front
     sink = LoopSink(eventLoop: eventLoop)
-    responder = Responder(eventLoop: eventLoop, identity: front.identity, timesCalls: settings.timesCalls)
+    tick = EventLoopTick(eventLoop: eventLoop)
+    responder = Responder(tick: tick, identity: front.identity, timesCalls: settings.timesCalls)
     responder.metrics.requestTimes.slowReads = settings.slowReads
     pacer = SendPacer(eventLoop: eventLoop, memory: memory)
-    tick = EventLoopTick(eventLoop: eventLoop)
     proposals = ProposalBatcher(front: front, sink: sink, responder: responder, tick: tick)
     replica = ReplicaRequests(
       eventLoop: eventLoop, front: front, sink: sink, responder: responder, electionTimeout: settings.electionTimeout)

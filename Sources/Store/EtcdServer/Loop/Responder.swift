@@ -2,7 +2,6 @@ import EtcdProto
 import EtcdWire
 import HTTP2
 import MVCC
-import NIOCore
 import Primitives
 import Replica
 import SwiftProtobuf
@@ -17,13 +16,12 @@ final class Responder {
   /// Told when the server ends a streaming call; connections report only what clients end. Set once, by `ServerLoop`.
   var onStreamEnd: (Call) -> Void = { _ in }
 
-  private let eventLoop: any EventLoop
+  private let tick: EventLoopTick
   private let identity: ClusterIdentity
   /// Nil unless calls are timed.
   private var callClock: CallClock?
   /// Connections with responses to send. Each has `isFlushPending` set.
   private var unflushed: [GRPCServerConnection] = []
-  private var isFlushScheduled = false
 
   /// The cluster id and the member id, encoded.
   private let headerPrefix: [UInt8]
@@ -38,8 +36,8 @@ final class Responder {
     var count: Int
   }
 
-  init(eventLoop: any EventLoop, identity: ClusterIdentity, timesCalls: Bool) {
-    self.eventLoop = eventLoop
+  init(tick: EventLoopTick, identity: ClusterIdentity, timesCalls: Bool) {
+    self.tick = tick
     self.identity = identity
     callClock = timesCalls ? CallClock() : nil
     var prefix: [UInt8] = []
@@ -216,25 +214,16 @@ final class Responder {
     if connection.isFlushPending { return }
     connection.isFlushPending = true
     unflushed.append(connection)
-    scheduleFlush()
-  }
-
-  /// A connection flushes after its own read, and a batch of replies ends with `flush`. This covers all other cases.
-  private func scheduleFlush() {
-    if isFlushScheduled { return }
-    isFlushScheduled = true
-    let bound = NIOLoopBound(self, eventLoop: eventLoop)
-    eventLoop.execute {
-      bound.value.isFlushScheduled = false
-      bound.value.flush()
-    }
+    tick.scheduleEnd()
   }
 
   func flush() {
     if unflushed.isEmpty { return }
     let due = unflushed
     unflushed.removeAll(keepingCapacity: true)
+    let now: Instant = .now
     for connection in due {
+      connection.clientSocket?.answeredAt = now
       connection.isFlushPending = false
       connection.flush()
     }
