@@ -57,7 +57,8 @@ struct Placement {
   /// Whether a cluster at rest has a node for the pod, if need be by preemption.
   func hasNode(in state: ClusterState) -> Bool {
     let nodes: [AnyObjectView] = state.all("Node")
-    return nodes.contains { node in
+    // A DaemonSet's pod can run on one node only, also after it was orphaned.
+    return nodes.filter { ["", $0.name].contains(DaemonSetRules.node(of: pod)) }.contains { node in
       let victims: [PodView] = state.pods.filter { $0.nodeName == node.name && $0.isActive && pod.mayPreempt($0) }
       return suits(NodeView(node.object)) && victims.reduce(state.freeMemory(on: node)) { $0 + $1.memory } >= pod.memory
         && fits(on: node.name, of: nodes.map(\.name), beside: state.pods, countsUnbound: false)
