@@ -31,20 +31,21 @@ def limits(bench: Bench) -> None:
     expect("the end of a pod over its limit", _end(bench, "hungry")["reason"], "OOMKilled")
     before = bench.wait_for_pod("busy")["containerStatuses"][0]["containerID"]
 
-    def has(quota: int, mebibytes: int) -> bool:
-        found = bench.in_pod("busy", "cd /sys/fs/cgroup; cat cpu.max memory.max memory.swap.max")
-        return expect("the limits", found, f"{quota} 100000\n{mebibytes * MIB}\n0")
+    def has(quota: int, weight: int, mebibytes: int) -> bool:
+        """The weight is kubelet's, also with crun 1.23 and later, which has a formula of its own."""
+        found = bench.in_pod("busy", "cd /sys/fs/cgroup; cat cpu.max cpu.weight memory.max memory.swap.max")
+        return expect("the limits", found, f"{quota} 100000\n{weight}\n{mebibytes * MIB}\n0")
 
     def is_measured() -> bool:
         cpu, memory = map(int, re.findall(r"\d+", bench.kubectl("top", "pod", "busy", "--no-headers")))
         return expect(f"{cpu}m and {memory}Mi are plausible", 70 <= cpu <= 130 and 20 <= memory <= 30, True)
 
-    has(10_000, 64)
+    has(10_000, 4, 64)
     eventually("kubectl top shows the pod at its CPU limit", is_measured)
     eventually("kubectl top shows the node", lambda: re.search(r" [1-9]\d*m ", bench.kubectl("top", "node", BOX)))
     patch = {"spec": {"containers": [{"name": "c", "resources": _both("200m", "96Mi")}]}}
     bench.kubectl("patch", "pod", "busy", "--subresource=resize", "--patch", json.dumps(patch))
-    eventually("the pod is resized", lambda: has(20_000, 96))
+    eventually("the pod is resized", lambda: has(20_000, 8, 96))
     expect("the resized container", bench.status("busy")["containerStatuses"][0]["containerID"], before)
     bench.kubectl("delete", "pod", "busy", "hungry")
 
