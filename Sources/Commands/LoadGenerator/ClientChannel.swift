@@ -7,15 +7,21 @@ import TLSTrust
 /// How the generator reaches a server: cleartext, or TLS with the authorities given.
 struct ClientChannel: Sendable {
   let endpoint: Endpoint
-  /// See `RunOptions.likeGo`.
+  /// Whether writes and PINGs are those of Go's client.
   let sendsLikeGo: Bool
+  /// Whether a request also takes the CPU time that it takes there.
+  let isSlowLikeGo: Bool
   /// What a store with users gave for a login.
   let token: String?
   private let security: TLSContext?
 
-  init(endpoint: Endpoint, security: TLSContext? = nil, sendsLikeGo: Bool = false, token: String? = nil) {
+  init(
+    endpoint: Endpoint, security: TLSContext? = nil, sendsLikeGo: Bool = false, isSlowLikeGo: Bool = false,
+    token: String? = nil
+  ) {
     self.token = token
     self.sendsLikeGo = sendsLikeGo
+    self.isSlowLikeGo = isSlowLikeGo
     self.endpoint = endpoint
     self.security = security
   }
@@ -36,7 +42,9 @@ struct ClientChannel: Sendable {
       configuration.applicationProtocols = ["h2"]
       security = try TLSContext(configuration)
     }
-    return options.endpoints.map { ClientChannel(endpoint: $0, security: security, sendsLikeGo: options.likeGo) }
+    return options.endpoints.map {
+      ClientChannel(endpoint: $0, security: security, sendsLikeGo: options.likeGo, isSlowLikeGo: options.likeGo)
+    }
   }
 
   var scheme: String { security == nil ? "http" : "https" }

@@ -164,7 +164,9 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
       guard issued < phase!.limit, let since = nextTurn(now: now) else { break }
       let open = flights[slot].stream
       var opened: StreamID?
+      var size: Int = 0
       let sent = phase!.workload.issue(&flights[slot]) { kind, bytes in
+        size = bytes.count
         if let open { return handler.connection.sendData(open, bytes, endStream: false) }
         opened = handler.connection.openStream(
           heads[Int(kind.rawValue)], endStream: false, tag: UInt64(slot))
@@ -177,7 +179,8 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
       flights[slot].since = since
       free.removeLast()
       issued += 1
-      if server.sendsLikeGo { handler.flush() }
+      if server.isSlowLikeGo { GoClient.compute(requestBytes: size) }
+      if server.sendsLikeGo, handler.connection.output.count >= GoClient.writeBytes { handler.flush() }
     }
     endIfDone(now: now)
   }
@@ -318,8 +321,11 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
       handler.connection.ping(UInt64(pings))
       (pings, pingedAnswer) = (pings + 1, lastAnswer)
     }
-    // Within the read, all requests would leave in one write.
-    eventLoop.execute { self.fill(now: monotonicNanoseconds()) }
+    // Within the read, all requests would leave in one write, however large.
+    eventLoop.execute {
+      self.fill(now: monotonicNanoseconds())
+      self.handler?.flush()
+    }
   }
 
   func http2SettingsChanged(_ handler: HTTP2Handler) {

@@ -47,7 +47,7 @@ struct RunOptions: ParsableArguments {
   var outstanding = 16
 
   @Flag(
-    name: .long, help: "Send as Go's gRPC client does: each request in a write of its own, and a PING after answers.")
+    name: .long, help: "Imitate Go's gRPC client: its writes, its PINGs, and its CPU time for each request.")
   var likeGo = false
 
   @Option(name: .long, help: "Event loops, each on a thread of its own.")
