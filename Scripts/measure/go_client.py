@@ -6,7 +6,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[2]
+sys.path.append(str(Path(__file__).resolve().parents[2] / "Tests/EndToEnd"))
+from testkit.paths import ROOT
+
 FOLDER = ROOT / ".cache/go-client"
 # Random keys out of so many hardly ever repeat.
 DISTINCT_KEYS = "--key-size 24 --key-space-size 1000000000000"
