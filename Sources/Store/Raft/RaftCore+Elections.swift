@@ -15,6 +15,7 @@ extension RaftCore {
     // A vote that waits for the disk has not left yet. A new campaign would only wait for the disk again.
     if owesVoteRequests || owedVote != nil, leader == nil, isPromotable { return }
     electionElapsed += 1
+    if role == .preCandidate, !breaksTies, tally(own: true, { $0.vote }) == .lost { role = .follower }
     guard electionElapsed >= successionTimeout ?? electionTimeout else { return }
     if isPromotable {
       startPreVote()
@@ -218,7 +219,9 @@ extension RaftCore {
     peers[position].vote = response.isGranted
     switch tally(own: true, { $0.vote }) {
     case .won: startElection(isTransfer: false)
-    case .lost: becomeFollower(term: term, leader: nil)
+    // Voters that refused because they still heard the leader may be asked again. They may even have yielded to this
+    // member already, so that nobody else campaigns.
+    case .lost: if !breaksTies { becomeFollower(term: term, leader: nil) }
     case .open: break
     }
   }

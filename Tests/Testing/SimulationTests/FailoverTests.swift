@@ -17,9 +17,9 @@ import Testing
     }
   }
 
-  @Test("A pre-candidate that asks a voter again forgets its refusal")
+  @Test("Voters that refuse before they notice the death of the leader delay no election")
   func earlyRefusals() throws {
-    for seed in [354, 546, 662, 798, 1_150] as [UInt64] {
+    for seed in [354, 546, 662, 798, 1_150, 1_263] as [UInt64] {
       var world = try start(seed: seed, members: 5, clients: 0)
       try killLeader(in: &world)
       try world.advance(until: world.now.advanced(by: .milliseconds(400)))
