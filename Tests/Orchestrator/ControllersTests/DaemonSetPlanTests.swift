@@ -29,6 +29,21 @@ import Testing
     #expect(plan.create == ["b"] && plan.delete.isEmpty)
   }
 
+  @Test func `a terminating pod beside an available one doesn't lift the limit of unavailable pods`() {
+    let pods = ["a", "b"].flatMap { node in
+      let running: Value = [
+        "metadata": ["name": Value(node), "labels": [RevisionPlan.hashLabel: "old"]], "spec": ["nodeName": Value(node)],
+        "status": ["phase": "Running", "conditions": [["type": "Ready", "status": "True"]]],
+      ]
+      var terminating = running
+      terminating["metadata"] = ["name": Value("\(node)-surplus"), "deletionTimestamp": "2020-01-01T00:00:00Z"]
+      return [PodView(running), PodView(terminating)]
+    }
+    #expect(
+      DaemonSetPlan.decide(AnyObjectView([:]), pods: pods, nodes: nodes, hash: "new", now: .distantPast).delete == ["a"]
+    )
+  }
+
   @Test func `only the pods of a duplicate revision count as current`() {
     let (set, history) = (AnyObjectView(["metadata": ["name": "logs"]]), RevisionPlan(duplicates: ["logs-twin"]))
     let pods = history.relabeled(["twin", "old"].map { pod(hash: $0) }, as: "new") {

@@ -218,9 +218,10 @@ extension DaemonSetPlan {
       var idle: [String] = []
       var serving: [String] = []
       for (node, run, _) in wanted where run {
-        let pods = (byNode[node.name] ?? []).filter { !plan.delete.contains($0.name) }
-        let standing = pods.filter { !$0.isBeingDeleted }
-        guard let pod = standing.first, isAvailable(pod), pods.count == standing.count else {
+        let standing: [PodView] = (byNode[node.name] ?? []).filter {
+          !$0.isBeingDeleted && !plan.delete.contains($0.name)
+        }
+        guard let pod = standing.first, isAvailable(pod) else {
           unavailable += 1
           if let pod = standing.first, !isNew(pod) { idle.append(pod.name) }
           continue
