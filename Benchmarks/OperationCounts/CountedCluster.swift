@@ -17,6 +17,8 @@ final class CountedCluster: ReplicaFront, @unchecked Sendable {
   private var now = Instant(nanoseconds: 1_000_000_000)
   private var leader: Int?
   private var published: [(view: StoreView, status: ReplicaStatus)?] = [nil, nil, nil]
+  /// The message that is being carried. As in `PeerOutlet`, its memory is kept.
+  private var wire: [UInt8] = []
   let tokens = LoginTokens()
 
   init(directory: String) throws {
@@ -64,9 +66,9 @@ final class CountedCluster: ReplicaFront, @unchecked Sendable {
   }
 
   private func carry(_ message: PeerMessage, to: NodeID, from member: Int) {
-    var bytes: [UInt8] = []
-    message.encode(into: &bytes)
-    guard let received = try? bytes.withUnsafeBytes({ try PeerMessage.decode($0) }) else {
+    wire.removeAll(keepingCapacity: true)
+    message.encode(into: &wire)
+    guard let received = try? wire.withUnsafeBytes({ try PeerMessage.decode($0) }) else {
       fatalError("a member's message that the other can't read")
     }
     cores[Int(to.rawValue) - 1].receive(received, from: NodeID(UInt64(member + 1)))
