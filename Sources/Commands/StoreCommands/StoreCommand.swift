@@ -87,7 +87,7 @@ struct StoreCommand: AsyncParsableCommand {
   @Option(help: "Milliseconds without a leader after which a member stands for election.")
   var electionTimeout: UInt64 = 1000
 
-  @Option(help: "Maximum milliseconds that writes wait to share a sync, and slow clients' reads a round; 0 for none.")
+  @Option(help: "Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none.")
   var groupCommitInterval: UInt64 = 6
 
   @Option(help: "debug, info, warn, error, panic or fatal.")

@@ -196,7 +196,7 @@ enum Limits {
   static let queuedBytes = 64 << 20
   /// Messages are joined into one write up to this size. A buffer that grew further would be copied and faulted in anew.
   static let writeBytes = 256 << 10
-  /// A link keeps a buffer up to this size for its next write.
+  /// A link under TLS keeps a buffer up to this size for its next write.
   static let keptBytes: Int = 64 << 10
   /// The room that is made for a frame beside its payloads: the headers of a few entries.
   static let framingBytes: Int = 256

@@ -94,7 +94,9 @@ final class PeerLink: @unchecked Sendable {
     // The outlet must learn when each write is done. Without it, a promise now and then is enough to bound the queue.
     let promise: EventLoopPromise<Void>? = sharesSocket || untracked >= Limits.writeBytes ? trackWrite() : nil
     channel.pipeline.syncOperations.writeAndFlush(NIOAny(bytes), promise: promise)
-    guard bytes.capacity <= Limits.keptBytes else { return }
+    // Without TLS the channel queues the buffer itself, so a kept one's unused room would escape the bound on the
+    // queue.
+    guard !sharesSocket, bytes.capacity <= Limits.keptBytes else { return }
     bytes.clear()
     buffer = bytes
   }
