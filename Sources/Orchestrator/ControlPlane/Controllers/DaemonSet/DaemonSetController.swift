@@ -58,7 +58,7 @@ struct DaemonSetController: Sendable {
     var pods = context.informer(.pods).list(index: ControllerContext.byController, set.uid).map(PodView.init)
     func revision(of pod: PodView) -> String? { pod.labels[RevisionPlan.hashLabel].string.map { "\(set.name)-\($0)" } }
     let (history, revisions): (RevisionPlan, [Value]) = try await RevisionPlan.make(
-      for: set, used: Set(pods.compactMap(revision)), context)
+      for: set, .daemonSets, used: Set(pods.compactMap(revision)), context)
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
       return try await RevisionPlan.noteCollision(of: object, .daemonSets, context)
     }

@@ -127,14 +127,16 @@ struct RevisionPlan: Equatable {
   ///
   /// - Returns: the plan, and the revisions that it was made from.
   static func make(
-    for owner: AnyObjectView, used: Set<String>, _ context: ControllerContext
+    for owner: AnyObjectView, _ type: ResourceType, used: Set<String>, _ context: ControllerContext
   ) async throws -> (plan: RevisionPlan, revisions: [Value]) {
     let cached: [Value] = context.informer(.controllerRevisions).list(index: ControllerContext.byController, owner.uid)
     let plan: RevisionPlan = decide(owner, revisions: cached, used: used)
     if plan.create == nil || owner.isBeingDeleted { return (plan, cached) }
     let list: Value = try await context.client.list(
       .controllerRevisions, namespace: owner.namespace, labelSelector: "\(LabelSelector.ofWorkload(owner.object))")
-    let listed: [Value] = list["items"].elements.filter { AnyObjectView($0).controller?.uid == owner.uid }
+    var listed: [Value] = list["items"].elements.filter { AnyObjectView($0).controller?.uid == owner.uid }
+    let orphans: [Value] = list["items"].elements.filter { AnyObjectView($0).controller == nil }
+    listed += try await adopt(orphans, into: owner.object, type, context)
     return (decide(owner, revisions: listed, used: used), listed)
   }
 
@@ -148,10 +150,17 @@ struct RevisionPlan: Equatable {
     let orphans: [Value] = context.orphans(
       .controllerRevisions, in: view.namespace, matching: LabelSelector(specOf: owner)
     )
-    .filter { !AnyObjectView($0).isBeingDeleted }
-    guard !orphans.isEmpty, try await Adoption.isPossible(by: owner, type, context) else { return false }
+    return try await !adopt(orphans, into: owner, type, context).isEmpty
+  }
+
+  /// - Returns: the orphans that were adopted, as they were before.
+  private static func adopt(
+    _ orphans: [Value], into owner: Value, _ type: ResourceType, _ context: ControllerContext
+  ) async throws -> [Value] {
+    let orphans: [Value] = orphans.filter { !AnyObjectView($0).isBeingDeleted }
+    guard !orphans.isEmpty, try await Adoption.isPossible(by: owner, type, context) else { return [] }
     for orphan in orphans { try await Adoption.adopt(orphan, .controllerRevisions, by: owner, context) }
-    return true
+    return orphans
   }
 
   /// Makes and numbers revisions.

@@ -42,7 +42,7 @@ struct StatefulSetController: Sendable {
     let current = object["status"]["currentRevision"].string ?? ""
     func revision(of pod: PodView) -> String? { StatefulSetPlan.revision(of: pod, in: set.name) }
     let (history, revisions): (RevisionPlan, [Value]) = try await RevisionPlan.make(
-      for: set, used: Set(pods.compactMap(revision) + [current]), context)
+      for: set, .statefulSets, used: Set(pods.compactMap(revision) + [current]), context)
     if !set.isBeingDeleted, try await !history.carryOut(set, context) {
       return try await RevisionPlan.noteCollision(of: object, .statefulSets, context)
     }

@@ -201,7 +201,8 @@ extension StatefulSetPlan {
     /// Deletes what is too many, the highest first.
     ///
     /// In order, a pod that isn't available holds that up until it is. Only the first one that isn't goes as it is: all
-    /// that are wanted are, or nothing would be deleted now.
+    /// that are wanted are, or nothing would be deleted now. A finished pod holds nothing up, since it would do so for
+    /// ever.
     private mutating func shrink() -> Bool {
       let condemned = pods.filter { !isWanted($0.ordinal) }.reversed()
       let ailing = condemned.last { !isAvailable($0.pod) }
@@ -210,7 +211,7 @@ extension StatefulSetPlan {
           if isOrdered { return false }
           continue
         }
-        if isOrdered, !isAvailable(pod), ordinal != ailing?.ordinal {
+        if isOrdered, !isAvailable(pod), !pod.isFinished, ordinal != ailing?.ordinal {
           noteWait(pod)
           return false
         }

@@ -50,13 +50,17 @@ extension LaggingControllerTests {
     }
   }
 
-  @Test("replaces no pod whose revision has the template under another name", arguments: [false, true])
-  func revisionOfAnotherName(hasDuplicate: Bool) async throws {
+  @Test(
+    "replaces no pod whose revision has the template under another name",
+    arguments: ["unseen", "unseen orphan", "duplicate"])
+  func revisionOfAnotherName(situation: String) async throws {
+    let hasDuplicate = situation == "duplicate"
     try await withContext { context, api in
       let set = try await createSet(api)
       let view = AnyObjectView(set)
       var revision = try #require(RevisionPlan.decide(view, revisions: [], used: []).create)
       revision["metadata"]["name"] = "db-first"
+      if situation == "unseen orphan" { revision["metadata"].remove("ownerReferences") }
       var revisions = [try await api.create(.controllerRevisions, namespace: "default", revision)]
       if hasDuplicate {
         (revision["metadata"]["name"], revision["revision"]) = ("db-second", 2)
@@ -69,7 +73,8 @@ extension LaggingControllerTests {
       context.informer(.pods).replaceAll(by: [running])
       try await reconcile(set, context, api)
       #expect(try await api.find(.pods, namespace: "default", name: "db-0") == running)
-      #expect(try await api.listMetadata(.controllerRevisions).count == revisions.count)
+      #expect(
+        try await api.listMetadata(.controllerRevisions).map(\.controller?.uid) == revisions.map { _ in view.uid })
     }
   }
 }
