@@ -73,7 +73,13 @@ struct Past {
   private func isOwn(_ earlier: Write) -> Bool {
     write.program == .controllers && earlier.request?.client === write.request?.client && !earlier.isLate
       && !write.isLate && earlier.kind == write.kind && earlier.object.controllerUID == write.object.controllerUID
-      && (earlier.isCreation || earlier.beginsDeletion && earlier.object.condition("DisruptionTarget") == nil)
+      && (earlier.isCreation || earlier.beginsDeletion && !isByAnotherController(earlier))
+  }
+
+  /// Whether a deletion is an eviction, or the garbage collector's after that of the pod's owner.
+  private func isByAnotherController(_ deletion: Write) -> Bool {
+    deletion.object.condition("DisruptionTarget") != nil
+      || state.deletion(of: deletion.object.controllerUID ?? "").map { $0.revision < deletion.revision } == true
   }
 
   // MARK: Times

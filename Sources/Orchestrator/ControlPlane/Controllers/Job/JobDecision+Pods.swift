@@ -50,7 +50,9 @@ extension JobDecision {
       surplus += running.filter { Self.index(of: $0).map(spared.contains) ?? false }.map(\.name)
     }
     plan.drop = surplus
-    var left = min(wanted - count, Int64(JobPlan.mostPerStep))
+    // A surplus pod has no index of its own, but it counts against the parallelism until it has ended.
+    let standing: Int64 = waitsForEnd ? Int64(running.count + terminating.count) : count
+    var left = min(wanted - standing, Int64(JobPlan.mostPerStep))
     if left <= 0 { return }
     if job.backoffLimitPerIndex == nil, let seconds = backoff(pods) { return wait(seconds) }
     // Only these are asked for an index's own failures, and there may be thousands of pods.
