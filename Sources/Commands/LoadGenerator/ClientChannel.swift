@@ -6,22 +6,24 @@ import TLSTrust
 
 /// How the generator reaches a server: cleartext, or TLS with the authorities given.
 struct ClientChannel: Sendable {
+  enum Pattern {
+    /// All requests that are ready leave in one write.
+    case joined
+    /// Writes and PINGs are those of Go's client.
+    case go
+    /// Each request also takes the CPU time that it takes in Go's client.
+    case goWithItsCPUTime
+  }
+
   let endpoint: Endpoint
-  /// Whether writes and PINGs are those of Go's client.
-  let sendsLikeGo: Bool
-  /// Whether a request also takes the CPU time that it takes there.
-  let isSlowLikeGo: Bool
+  let pattern: Pattern
   /// What a store with users gave for a login.
   let token: String?
   private let security: TLSContext?
 
-  init(
-    endpoint: Endpoint, security: TLSContext? = nil, sendsLikeGo: Bool = false, isSlowLikeGo: Bool = false,
-    token: String? = nil
-  ) {
+  init(endpoint: Endpoint, security: TLSContext? = nil, pattern: Pattern = .joined, token: String? = nil) {
     self.token = token
-    self.sendsLikeGo = sendsLikeGo
-    self.isSlowLikeGo = isSlowLikeGo
+    self.pattern = pattern
     self.endpoint = endpoint
     self.security = security
   }
@@ -43,7 +45,7 @@ struct ClientChannel: Sendable {
       security = try TLSContext(configuration)
     }
     return options.endpoints.map {
-      ClientChannel(endpoint: $0, security: security, sendsLikeGo: options.likeGo, isSlowLikeGo: options.likeGo)
+      ClientChannel(endpoint: $0, security: security, pattern: options.likeGo ? .goWithItsCPUTime : .joined)
     }
   }
 

@@ -179,8 +179,8 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
       flights[slot].since = since
       free.removeLast()
       issued += 1
-      if server.isSlowLikeGo { GoClient.compute(requestBytes: size) }
-      if server.sendsLikeGo, handler.connection.output.count >= GoClient.writeBytes { handler.flush() }
+      if server.pattern == .goWithItsCPUTime { GoClient.compute(requestBytes: size) }
+      if server.pattern != .joined, handler.connection.output.count >= GoClient.writeBytes { handler.flush() }
     }
     endIfDone(now: now)
   }
@@ -315,7 +315,7 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
 
   func http2ReadComplete(_ handler: HTTP2Handler) {
     log?.flush()
-    guard server.sendsLikeGo else { return fill(now: handler.connection.now.nanoseconds) }
+    guard server.pattern != .joined else { return fill(now: handler.connection.now.nanoseconds) }
     // Go measures the path with one PING at a time. It begins when an answer comes.
     if lastAnswer != pingedAnswer, handler.pongs == pings {
       handler.connection.ping(UInt64(pings))

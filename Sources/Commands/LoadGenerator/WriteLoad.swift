@@ -101,7 +101,7 @@ package struct WriteLoad: ParsableArguments, Sendable {
       command: workload.rawValue, options: options,
       keys: isKubernetes ? plan.standingKeys : KeySpace(keySize: options.keySize, filler: keyPrefix),
       servers: servers.map {
-        ClientChannel(endpoint: $0.endpoint, security: $0.tls, sendsLikeGo: isKubernetes, token: token)
+        ClientChannel(endpoint: $0.endpoint, security: $0.tls, pattern: isKubernetes ? .go : .joined, token: token)
       })
     let stallSeconds = Self.stallSeconds / min(rate ?? 1, 1)
     var lastSuccess: (seconds: Double, completed: UInt64) = (0, 0)

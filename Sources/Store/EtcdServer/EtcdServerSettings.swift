@@ -2,6 +2,7 @@ import HTTP2
 import NIOCore
 import Primitives
 import Prometheus
+import Replica
 
 /// What an operator sets of the client port, with etcd's defaults.
 public struct EtcdServerSettings: Sendable {
@@ -67,7 +68,7 @@ public struct EtcdServerSettings: Sendable {
   /// Gives memory that has fallen free back to the system, when a client asks to defragment. May take a while.
   public var releaseMemory: @Sendable () -> Void = {}
   /// The longest that a busy event loop collects reads for one ReadIndex round: see `ReadWindow`. Zero turns that off.
-  public var longestReadWindow: Duration = .milliseconds(6)
+  public var longestReadWindow: Duration = ReplicaSettings.defaultGroupCommitInterval
 }
 
 /// Every bound of the client port, and why.

@@ -216,6 +216,7 @@ final class ServerLoop {
       case nil: break
       }
     }
+    // The responses leave before the tick's end gives the replica new work, which this thread may have to do itself.
     responder.flush()
   }
 

@@ -92,7 +92,8 @@ extension Store {
     return tombstone
   }
 
-  /// Inserts a new tombstone, or a spilled copy of it, into the tombstone and event trees.
+  /// Inserts a new tombstone, or a spilled copy of it, into the tombstone and event trees. Unlike a run, it needs no
+  /// array, and so no allocation.
   func bury(_ made: Record) {
     let tombstone: Record = adopt(tombstone: made)
     arena.spillsNodes = tombstone != made

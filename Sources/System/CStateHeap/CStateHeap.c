@@ -64,9 +64,9 @@ _Static_assert((sizeof(struct region) + header_bytes) % alignment == 0, "the fir
 
 static bool is_enabled;
 
-// Allows one release or change of page size at a time, and guards `newest_advised`. Taken before `lock`.
+// Allows one release or change of page size at a time, and guards `has_advised`. Taken before `lock`.
 static pthread_mutex_t advice_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct region *newest_advised;
+static bool has_advised;
 
 // Guards all that follows.
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -230,23 +230,24 @@ void state_heap_free(void *pointer) {
   pthread_mutex_unlock(&lock);
 }
 
-// Advises the regions that are newer than `end`. A hint only: nothing depends on whether the kernel takes it.
-static void advise(struct region *end, int advice) {
+// Advises all regions. A hint only: nothing depends on whether the kernel takes it.
+static void advise(int advice) {
   pthread_mutex_lock(&lock);
-  newest_advised = newest;
+  struct region *region = newest;
   pthread_mutex_unlock(&lock);
-  for (struct region *region = newest_advised; region != end; region = region->older) madvise(region, region_bytes, advice);
+  has_advised = region != NULL;
+  for (; region; region = region->older) madvise(region, region_bytes, advice);
 }
 
 void state_heap_prefer_large_pages(void) {
   if (pthread_mutex_trylock(&advice_lock) != 0) return;
-  advise(newest_advised, MADV_HUGEPAGE);
+  if (!has_advised) advise(MADV_HUGEPAGE);
   pthread_mutex_unlock(&advice_lock);
 }
 
 void state_heap_restore_large_pages(void) {
   if (pthread_mutex_trylock(&advice_lock) != 0) return;
-  advise(NULL, MADV_HUGEPAGE);
+  advise(MADV_HUGEPAGE);
   pthread_mutex_unlock(&advice_lock);
 }
 
@@ -294,7 +295,7 @@ void state_heap_release(void) {
   uintptr_t page = sysconf(_SC_PAGESIZE);
   pthread_mutex_lock(&advice_lock);
   // Without this the kernel would soon merge the remaining small pages into large ones.
-  advise(NULL, MADV_NOHUGEPAGE);
+  advise(MADV_NOHUGEPAGE);
   release_blocks(page, page);
   // The walk may miss a block that is split or merged meanwhile. A second one over the large blocks is short.
   release_blocks(release_step_bytes, page);

@@ -11,10 +11,13 @@ import Testing
 
   /// The window in microseconds, `pause` after 640 socket reads that came `gap` apart.
   private static func window(gap: Int, pause: Int = 0, longest: Int = 6, turnaround: (Int) -> Int) -> Int {
-    var window = ReadWindow(longest: .milliseconds(longest))
-    for read in 1...640 { window.note(answeredAt: at(read * gap - turnaround(read)), readAt: at(read * gap)) }
+    var pace = ReadPace(longestWindow: .milliseconds(longest))
+    for read in 1...640 { pace.noteTurnaround(from: at(read * gap - turnaround(read)), to: at(read * gap)) }
     let now = at(640 * gap + pause)
-    return window.end(after: now, at: now).map { Int($0.nanoseconds(since: now) / 1_000) } ?? 0
+    pace.asked(for: 1, at: now)
+    pace.answered(askedAt: now, at: now)
+    guard case .wait(let end) = pace.decide(for: 1, at: now) else { return 0 }
+    return Int(end.nanoseconds(since: now) / 1_000)
   }
 
   @Test func `a busy loop waits a quarter of its clients' turnaround, up to the limit`() {

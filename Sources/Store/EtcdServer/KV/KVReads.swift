@@ -7,8 +7,8 @@ import Replica
 /// Answers ranges and read-only transactions from a view of the store.
 ///
 /// A serializable read is answered at once, from the published view. A linearizable read waits in a group, and one
-/// ReadIndex round serves the whole group (`ReadPace` and `ReadWindow` say when). A large response, or one
-/// that needs the disk, is left to `LargeReads`.
+/// ReadIndex round serves the whole group (`ReadPace` says when). A large response, or one that needs the disk, is
+/// left to `LargeReads`.
 final class KVReads {
   private let front: any ReplicaFront
   private let sink: LoopSink
@@ -27,8 +27,7 @@ final class KVReads {
   private var waiting = ReadGroup()
   /// Groups whose round is under way.
   private var pending = PendingReplies<ReadGroup>(for: .reads)
-  private var pace = ReadPace()
-  private var window: ReadWindow
+  private var pace: ReadPace
 
   /// Reads that were answered and are not yet in the duration metrics.
   private var answered = ReadTally()
@@ -42,7 +41,7 @@ final class KVReads {
     responder = context.responder
     pacer = context.pacer
     tick = context.tick
-    window = ReadWindow(longest: context.settings.longestReadWindow)
+    pace = ReadPace(longestWindow: context.settings.longestReadWindow)
     authenticator = context.authenticator
     self.largeReads = largeReads
   }
@@ -97,14 +96,13 @@ final class KVReads {
   /// Measures how soon a client sends again after its responses.
   func didRead(_ connection: GRPCServerConnection) {
     guard let answeredAt = connection.clientSocket?.answeredAt.take() else { return }
-    window.note(answeredAt: answeredAt, readAt: connection.receivedAt)
+    pace.noteTurnaround(from: answeredAt, to: connection.receivedAt)
   }
 
   /// Begins a ReadIndex round for the waiting reads, if it is time.
   func requestReadIndex() {
     if waiting.isEmpty { return }
     let now = Instant.now
-    if let last = pace.askedAt, let end = window.end(after: last, at: now) { return tick.scheduleEnd(at: end) }
     switch pace.decide(for: waiting.reads.count, at: now) {
     case .ask:
       waiting.askedAt = now

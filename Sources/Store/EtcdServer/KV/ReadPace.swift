@@ -14,17 +14,23 @@ import Replica
 /// them to ask for; but no longer than until nearly all are back that were here together lately. Clients that wait for their
 /// answers would otherwise wait for each other.
 ///
+/// On a busy loop with slow clients, `ReadWindow` keeps the questions further apart.
+///
 /// Between distant members a question doesn't wait for the last one's answer: up to eight leave in each round trip.
 ///
 /// The replica has no clock finer than its heartbeat, so the waiting is done here.
 struct ReadPace {
-  private(set) var askedAt: Instant?
+  private var askedAt: Instant?
   private var count = 0
   /// The last question has no answer yet.
   private var isAsking = false
   /// The most reads that were here at once: those asked for, and those that waited behind them. Falls slowly.
   private var together = 0
   private var roundTrip: RoundTrip = RoundTrip()
+  private var window: ReadWindow
+
+  /// - Parameter longestWindow: the limit of `ReadWindow`; with zero it never opens.
+  init(longestWindow: Duration = .zero) { window = ReadWindow(longest: longestWindow) }
 
   enum Decision: Equatable {
     case ask
@@ -36,6 +42,7 @@ struct ReadPace {
   /// Whether the reads that wait may be asked for.
   mutating func decide(for waiting: Int, at now: Instant) -> Decision {
     guard let askedAt else { return .ask }
+    if let end = window.end(after: askedAt, at: now) { return .wait(until: end) }
     together = max(together, isAsking ? count + waiting : waiting)
     if isAsking, roundTrip.isLong {
       let due = askedAt.advanced(byNanoseconds: max(roundTrip.nanoseconds / 8, Limits.interval(behind: count)))
@@ -59,6 +66,11 @@ struct ReadPace {
   mutating func answered(askedAt start: Instant, at now: Instant) {
     if start == askedAt { isAsking = false }
     roundTrip.note(nanoseconds: now.nanoseconds(since: start))
+  }
+
+  /// Takes the time from a connection's responses to the next read on it.
+  mutating func noteTurnaround(from answeredAt: Instant, to now: Instant) {
+    window.note(answeredAt: answeredAt, readAt: now)
   }
 
   enum Limits {

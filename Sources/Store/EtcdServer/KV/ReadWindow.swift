@@ -1,6 +1,6 @@
 import Primitives
 
-/// Decides whether a busy event loop collects linearizable reads for longer than `ReadPace` would.
+/// The part of `ReadPace` that sets a least time between the ReadIndex rounds of a busy event loop.
 ///
 /// # The problem
 /// A ReadIndex round costs messages between the members, each with a system call and a wake-up at both ends. A fast

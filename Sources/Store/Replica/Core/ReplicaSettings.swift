@@ -42,7 +42,8 @@ public struct ReplicaSettings: Sendable {
   /// An entry that deletes or reads more keys is applied beside the core: a million take about a second.
   public var deletionsPerTurn = 10_000
   /// The longest time between two proposals for which a leader holds concurrent writes back; zero never does.
-  public var groupCommitInterval: Duration = .milliseconds(6)
+  public var groupCommitInterval: Duration = defaultGroupCommitInterval
+  public static let defaultGroupCommitInterval: Duration = .milliseconds(6)
   /// Raft's own bounds; ticks are set from the intervals above.
   public var raftLimits = Raft.Limits()
 

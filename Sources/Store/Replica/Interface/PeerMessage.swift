@@ -92,7 +92,10 @@ extension PeerMessage {
   }
 
   /// Appends the message in the form that `Docs/Internals/Formats.md` gives under "Between members".
-  public func encode(into bytes: inout [UInt8]) { encode(into: &bytes) { $1.append(contentsOf: $0) } }
+  public func encode(into bytes: inout [UInt8]) {
+    if case .raft(let message) = self { bytes.reserveCapacity(bytes.count + 1 + message.encodedSize) }
+    encode(into: &bytes) { $1.append(contentsOf: $0) }
+  }
 
   /// Appends the message, but leaves commands and snapshot data to `appendPayload`, which may put them elsewhere.
   public func encode(into bytes: inout [UInt8], appendPayload: (_ payload: [UInt8], _ bytes: inout [UInt8]) -> Void) {

@@ -17,11 +17,11 @@ void state_free(void *pointer);
 void *state_heap_allocate(size_t size);
 void state_heap_free(void *pointer);
 
-/// Asks the kernel for large pages in the regions that were added since the last call or release.
-/// Does nothing during a release.
+/// Asks the kernel for large pages in the first region, which a small state doesn't fill. Later regions have them from the start.
+/// Does nothing during or after a release.
 void state_heap_prefer_large_pages(void);
 
-/// The same for all regions, also those that a release has set to small pages.
+/// Asks for large pages in all regions, also those that a release has set to small pages.
 void state_heap_restore_large_pages(void);
 
 /// Gives the free pages back to the system. Other threads allocate and free meanwhile.
