@@ -406,7 +406,7 @@ folder("Tests/Store") {
   tests("RaftTests", data: ["Golden"]).uses("Primitives Raft TestKit")
   tests("MVCCTests", data: ["Golden"]).uses("Primitives EtcdWire MVCC TestKit")
   tests("PersistenceTests", data: ["Golden"]).uses("Primitives Raft Persistence SimulatedStorage TestKit")
-  tests("ReplicaTests").uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage")
+  tests("ReplicaTests").uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage TestKit")
   tests("ArchiveTests").uses("Primitives EtcdWire Raft MVCC Replica Archive")
   tests("EtcdServerTests")
     .uses("Primitives Compression EtcdWire EtcdProto MVCC Replica HTTP2 TransportSecurity EtcdServer NIOCore NIOPosix")

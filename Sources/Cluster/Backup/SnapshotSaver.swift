@@ -9,6 +9,7 @@ import KubeAPI
 import KubeClient
 import Linux
 import Machines
+import Persistence
 import Primitives
 import SnapshotStorage
 import StoreMember
@@ -121,4 +122,6 @@ extension SnapshotSaver: BackupSource {
   }
 
   public func verify(_ path: String) throws { try SnapshotArchive(path: path).verify() }
+
+  public func removeGradually(_ path: String) { LinuxFileSystem().removeGradually(path) }
 }

@@ -15,6 +15,12 @@ public protocol BackupSource: Sendable {
   func saveCurrent(to path: String) async throws -> Int64
   /// Throws for a damaged snapshot. Blocks.
   func verify(_ path: String) throws
+  /// Removes an old snapshot in steps, so that a store on the same disk isn't held up. May do nothing. Blocks.
+  func removeGradually(_ path: String)
+}
+
+extension BackupSource {
+  public func removeGradually(_ path: String) {}
 }
 
 /// Makes a backup at each time of a schedule: saves a snapshot, uploads it, and removes old ones.
@@ -218,7 +224,8 @@ public actor ScheduledSnapshots {
       return report(.retentionFailed, "\(error)")
     }
     for old in plan.retention.expired(among: own, new: name, isSound: isSound) {
-      if unlink("\(folder)/\(old)") == 0 {
+      source.removeGradually("\(folder)/\(old)")
+      if unlink("\(folder)/\(old)") == 0 || errno == ENOENT {
         log.info("removed {folder}/{name}", metadata: ["folder": "\(folder)", "name": "\(old)"])
       } else {
         log.error(

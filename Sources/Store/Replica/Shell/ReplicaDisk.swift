@@ -58,7 +58,7 @@ public final class ReplicaDisk: @unchecked Sendable {
   /// Carries out background work. Blocks, for seconds where it writes or verifies a large snapshot.
   public func perform(_ task: BackgroundTask) -> BackgroundResult {
     switch task {
-    case .maintenance(let job): return .maintenance(perform(job))
+    case .maintenance(let job): return .maintenance(performGently(job))
     case .readLog(let read, let request): return .readLog(read, perform(read.job), request)
     case .takeSnapshot(let task): return .snapshotTaken(take(task))
     case .exportSnapshot(let view, let term, let token, let sink):
@@ -76,8 +76,7 @@ public final class ReplicaDisk: @unchecked Sendable {
     case .purgeSnapshots(let count):
       // What can't be removed now is found and removed at the next start.
       guard let job = catalog.takePurge(keeping: count) else { return .purged }
-      for case .remove(let path) in job.operations { fileSystem.removeGradually(path) }
-      _ = perform(job)
+      _ = performGently(job)
       return .purged
     case .maintainValues(let values):
       do { try values.maintain() } catch { return .valuesMaintained(failure: error) }
@@ -106,6 +105,13 @@ public final class ReplicaDisk: @unchecked Sendable {
       try? ClusterPosition.remove(.repairing, in: directory, on: fileSystem)
       return .noted
     }
+  }
+
+  /// Carries out a job, and frees the files that it removes in steps, so that the log's syncs don't wait for them.
+  private func performGently(_ job: DiskJob) -> DiskResult {
+    let deadline: ContinuousClock.Instant = .now + ReplicaLimits.gradualRemovalTime
+    for case .remove(let path) in job.operations where .now < deadline { fileSystem.removeGradually(path) }
+    return perform(job)
   }
 
   /// Builds the state of a snapshot from the leader, for `ReplicaCore.finishLoading`. Blocks, for seconds if it is large.
