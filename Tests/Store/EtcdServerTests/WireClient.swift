@@ -15,19 +15,19 @@ final class World: Sendable {
   let port: Int
   private let group: MultiThreadedEventLoopGroup
 
-  init(_ settings: EtcdServerSettings = EtcdServerSettings(), loops: Int = 2) async throws {
+  init(_ settings: EtcdServerSettings = EtcdServerSettings(), loops: Int = 2, isServing: Bool = true) async throws {
     group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
     server = try await EtcdListener(
-      front: front, settings: settings, group: group, logger: Logger(label: "test"))
+      front: front, settings: settings, group: group, logger: Logger(label: "test"), isServing: isServing)
     port = try await server.listen(host: "127.0.0.1", port: 0).port ?? 0
   }
 
   /// Runs `body` with a client, and takes everything down behind it.
   static func with(
-    _ settings: EtcdServerSettings = EtcdServerSettings(), loops: Int = 2,
+    _ settings: EtcdServerSettings = EtcdServerSettings(), loops: Int = 2, isServing: Bool = true,
     _ body: (World, WireClient) async throws -> Void
   ) async throws {
-    let world = try await World(settings, loops: loops)
+    let world = try await World(settings, loops: loops, isServing: isServing)
     let client = try await WireClient(port: world.port)
     do {
       try await body(world, client)

@@ -38,7 +38,7 @@ public final class PrefaceDetector: ChannelInboundHandler, RemovableChannelHandl
     }
     held.writeBuffer(&buffer)
     guard state == .detecting, let detected = Self.detect(held.readableBytesView) else { return }
-    guard let delay = delay(detected) else { return goOn(context, detected) }
+    guard let delay = delay(detected) else { return goOn(context, detected, isReadOver: false) }
     state = .waiting
     // What the client sends meanwhile stays in its socket.
     _ = try? context.channel.syncOptions?.setOption(.autoRead, value: false)
@@ -47,14 +47,15 @@ public final class PrefaceDetector: ChannelInboundHandler, RemovableChannelHandl
       let (detector, context) = bound.value
       guard detector.state == .waiting, context.channel.isActive else { return }
       guard case .success = result else { return context.close(promise: nil) }
-      detector.goOn(context, detected)
+      detector.goOn(context, detected, isReadOver: true)
       _ = try? context.channel.syncOptions?.setOption(.autoRead, value: true)
     }
   }
 
   public func handlerRemoved(context: ChannelHandlerContext) { state = .decided }
 
-  private func goOn(_ context: ChannelHandlerContext, _ detected: Detected) {
+  /// - Parameter isReadOver: whether the channel has already signaled the end of the read that brought the held bytes.
+  private func goOn(_ context: ChannelHandlerContext, _ detected: Detected, isReadOver: Bool) {
     state = .decided
     do {
       try install(context.channel, detected)
@@ -64,6 +65,8 @@ public final class PrefaceDetector: ChannelInboundHandler, RemovableChannelHandl
       return
     }
     context.fireChannelRead(wrapInboundOut(held))
+    // The new handlers send their responses at the end of a read, and the client may send nothing more before them.
+    if isReadOver { context.fireChannelReadComplete() }
     held = ByteBuffer()
     context.pipeline.syncOperations.removeHandler(self, promise: nil)
   }

@@ -111,6 +111,8 @@ struct Endpoints {
         health(exchange, "RAFT NO LEADER")
       } else if isSerializable {
         health(exchange, nil)
+      } else if server.gate.opening != nil {
+        health(exchange, "RANGE ERROR:\(Self.notServing)")
       } else {
         probeRead { problem in health(exchange, problem.map { "RANGE ERROR:\($0)" }) }
       }
@@ -147,14 +149,14 @@ struct Endpoints {
     "data_corruption", "serializable_read", "linearizable_read", "non_learner",
   ]
 
-  /// A member that has just started is alive, and not ready before it has caught up with its cluster.
+  private static let notServing: String = "the member doesn't serve clients yet"
+
+  /// A member that has just started is alive, and not ready before it has caught up with its cluster and lets clients in.
   private func checkReadiness(_ exchange: any EndpointExchange, _ query: String, _ names: [String]) {
-    if front.restrictions.isDisjoint(with: [.catchingUp, .loadingSnapshot]) {
-      return checkHealth(exchange, query, names)
-    }
-    check(
-      exchange, query,
-      names.map { ($0, $0.hasSuffix("_read") ? "the member is catching up with its cluster" : nil) })
+    let isCaughtUp: Bool = front.restrictions.isDisjoint(with: [.catchingUp, .loadingSnapshot])
+    if isCaughtUp, server.gate.opening == nil { return checkHealth(exchange, query, names) }
+    let problem: String = isCaughtUp ? Self.notServing : "the member is catching up with its cluster"
+    check(exchange, query, names.map { ($0, $0.hasSuffix("_read") ? problem : nil) })
   }
 
   private func checkHealth(_ exchange: any EndpointExchange, _ query: String, _ names: [String]) {
