@@ -95,10 +95,10 @@ struct WatchTests {
   func locks(_ store: StoreCluster.Implementation) async throws {
     let etcd = try Stores.lone(store)
     let holders = Holders()
-    let revisions = try await withThrowingTaskGroup(of: Int64.self) { group in
+    try await withThrowingDiscardingTaskGroup { group in
       for _ in 0..<5 { group.addTask { try await Self.hold("locks/a", etcd, holders) } }
-      return try await group.reduce(into: []) { $0.append($1) }
     }
+    let revisions = holders.revisions.withLock { $0 }
     #expect(revisions == revisions.sorted() && Set(revisions).count == 5)
     #expect(try await etcd.withLockIfAvailable("locks/a") { _ in true } == true)
     guard let etcdctl = Peers.etcdctl else { return }
@@ -115,10 +115,12 @@ struct WatchTests {
 
   private final class Holders: Sendable {
     let count = Mutex(0)
+    /// The holders' revisions, noted while each has the lock: their tasks may end in another order.
+    let revisions = Mutex<[Int64]>([])
   }
 
   /// Holds a lock for a moment, and looks whether anybody else does.
-  private static func hold(_ name: String, _ etcd: Etcd, _ holders: Holders) async throws -> Int64 {
+  private static func hold(_ name: String, _ etcd: Etcd, _ holders: Holders) async throws {
     try await etcd.withLock(name) { lock in
       let count = holders.count.withLock {
         $0 += 1
@@ -127,8 +129,8 @@ struct WatchTests {
       let other = try await etcd.withLockIfAvailable(name) { _ in true }
       let isOwner = try await etcd.transaction(if: [lock.ownership], then: []).succeeded
       #expect(count == 1 && other == nil && isOwner)
+      holders.revisions.withLock { $0.append(lock.revision) }
       holders.count.withLock { $0 -= 1 }
-      return lock.revision
     }
   }
 
