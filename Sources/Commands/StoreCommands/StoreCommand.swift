@@ -88,7 +88,7 @@ struct StoreCommand: AsyncParsableCommand {
   var electionTimeout: UInt64 = 1000
 
   @Option(help: "Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none.")
-  var groupCommitInterval: UInt64 = 6
+  var groupCommitInterval: UInt64 = ReplicaSettings.defaultGroupCommitInterval.wholeNanoseconds / 1_000_000
 
   @Option(help: "debug, info, warn, error, panic or fatal.")
   var logLevel = "info"
