@@ -117,6 +117,7 @@ folder("Sources/Shared") {
   library("Prometheus")
   library("DNS").uses("CResolve Primitives")
   library("TextFiles")
+  library("LargeFiles")
   library("Linux", looseImports + optimizedForSize).uses("HostEnvironment CLinux Primitives TextFiles NIOPosix")
   library("Diagnostics", strict + unoptimized).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
   library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto")
@@ -138,17 +139,17 @@ folder("Sources/Shared") {
   library("ObjectStorage", looseImports + unoptimized)
     .uses("Diagnostics HTTP1Client Primitives TextFiles Crypto NIOCore NIOSSL TLSTrust")
   library("SnapshotStorage", looseImports + unoptimized)
-    .uses("Cron Linux ObjectStorage Primitives Prometheus TextFiles Crypto Logging")
+    .uses("Cron LargeFiles Linux ObjectStorage Primitives Prometheus TextFiles Crypto Logging")
 }
 
 folder("Sources/Store") {
   library("Raft", strict + inlinable + optimizedInDebug).uses("Primitives")
   library("MVCC", strict + inlinable + optimizedInDebug).uses("CProcessor CStateHeap Primitives EtcdWire")
-  library("Persistence", strict + inlinable + optimizedInDebug).uses("Primitives Raft CLZ4")
+  library("Persistence", strict + inlinable + optimizedInDebug).uses("Primitives Raft CLZ4 LargeFiles")
   library("Bolt", strict + noExclusivityChecks).uses("Primitives")
   library("EtcdStorage", strict + noExclusivityChecks).uses("Primitives EtcdWire MVCC Bolt")
   library("Replica", strict + inlinable + optimizedInDebug)
-    .uses("Primitives EtcdWire Raft MVCC Persistence EtcdStorage")
+    .uses("Primitives EtcdWire Raft MVCC Persistence EtcdStorage LargeFiles")
   library("Archive", strict + noExclusivityChecks).uses("Primitives EtcdWire Raft MVCC Persistence Replica")
   library("EtcdMove", looseImports + optimizedForSize)
     .uses("Primitives EtcdWire EtcdProto EtcdTransport EtcdMessages MVCC EtcdStorage Replica Linux NIOPosix Crypto")
@@ -163,7 +164,7 @@ folder("Sources/Store") {
   library("StoreMember", strict + unoptimized)
     .uses("CMalloc DNS Diagnostics EtcdMessages EtcdMove EtcdProto EtcdServer EtcdStorage EtcdTransport Linux MVCC")
     .uses("PeerTransport Persistence Primitives Replica TextFiles TransportSecurity CStateHeap CThreadCache Prometheus")
-    .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix Yams Archive")
+    .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix Yams Archive LargeFiles")
 }
 
 folder("Sources/Orchestrator/API") {
@@ -261,7 +262,7 @@ folder("Sources/Cluster") {
     .uses("Logging RequestHandlers")
   library("Backup", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdStorage EtcdTransport KubeAPI KubeClient Linux Machines")
-    .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging")
+    .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging LargeFiles")
   library("PastObjects", strict + unoptimized)
     .uses("Archive Backup EtcdMessages EtcdProto EtcdTransport KubeAPI KubeKinds KubeSchema KubeYAML Linux Machines")
     .uses("MVCC Persistence Primitives Replica RequestHandlers StoreMember")

@@ -3,10 +3,10 @@ import Crypto
 import Diagnostics
 import Foundation
 import KubeAPI
+import LargeFiles
 import Linux
 import Machines
 import Primitives
-import SnapshotStorage
 
 /// A cluster's backup in one file: a plain tar archive of a manifest, the cluster's keys and the store's snapshot.
 /// `Docs/Internals/Formats/Cluster.md` describes the format.

@@ -9,7 +9,6 @@ import KubeAPI
 import KubeClient
 import Linux
 import Machines
-import Persistence
 import Primitives
 import SnapshotStorage
 import StoreMember
@@ -122,6 +121,4 @@ extension SnapshotSaver: BackupSource {
   }
 
   public func verify(_ path: String) throws { try SnapshotArchive(path: path).verify() }
-
-  public func removeGradually(_ path: String) { LinuxFileSystem().removeGradually(path) }
 }

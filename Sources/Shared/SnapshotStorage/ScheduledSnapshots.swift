@@ -1,4 +1,5 @@
 import Foundation
+import LargeFiles
 import Linux
 import Logging
 import Primitives
@@ -15,12 +16,6 @@ public protocol BackupSource: Sendable {
   func saveCurrent(to path: String) async throws -> Int64
   /// Throws for a damaged snapshot. Blocks.
   func verify(_ path: String) throws
-  /// Removes an old snapshot in steps, so that a store on the same disk isn't held up. May do nothing. Blocks.
-  func removeGradually(_ path: String)
-}
-
-extension BackupSource {
-  public func removeGradually(_ path: String) {}
 }
 
 /// Makes a backup at each time of a schedule: saves a snapshot, uploads it, and removes old ones.
@@ -224,8 +219,7 @@ public actor ScheduledSnapshots {
       return report(.retentionFailed, "\(error)")
     }
     for old in plan.retention.expired(among: own, new: name, isSound: isSound) {
-      source.removeGradually("\(folder)/\(old)")
-      if unlink("\(folder)/\(old)") == 0 || errno == ENOENT {
+      if GradualRemoval().remove("\(folder)/\(old)") || unlink("\(folder)/\(old)") == 0 {
         log.info("removed {folder}/{name}", metadata: ["folder": "\(folder)", "name": "\(old)"])
       } else {
         log.error(

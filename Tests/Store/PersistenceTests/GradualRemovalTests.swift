@@ -16,7 +16,7 @@ import Testing
     // O_PATH shows the size, and is no reader.
     let witness = open(path, 0o10000000 | O_CLOEXEC)
     defer { close(witness) }
-    fileSystem.removeGradually(path)
+    fileSystem.removeGradually([path])
     #expect(try fileSystem.size(path) == nil)
     let left = try #require(try fileSystem.size("/proc/self/fd/\(witness)"))
     #expect((left < size) == (holder == "nobody"))

@@ -22,9 +22,9 @@ public protocol FileSystem: Sendable {
   /// Reads what the disk itself holds, where the file system can bypass its cache.
   func readUncached(_ path: String, at offset: UInt64, count: Int) throws(PersistenceError) -> [UInt8]
 
-  /// Removes a large file in steps, where freeing it at once would hold up the log's syncs. It may also do nothing, so a
-  /// `remove` must follow.
-  func removeGradually(_ path: String)
+  /// Removes large files in steps, where freeing them at once would hold up the log's syncs. It may also do nothing, so
+  /// a `remove` must follow for each.
+  func removeGradually(_ paths: [String])
   /// Maps a new file without a name, whose space is taken from that of `directory`.
   func mapScratchFile(in directory: String, bytes: Int) throws(PersistenceError) -> MappedFile
 }
@@ -111,7 +111,7 @@ public enum DiskBytes: Sendable {
 extension FileSystem {
   public func isDurable(_ bytes: [UInt8], at offset: UInt64, of path: String) -> Bool { false }
 
-  public func removeGradually(_ path: String) {}
+  public func removeGradually(_ paths: [String]) {}
 
   /// Reads up to `count` bytes at `offset`; fewer only at the end of the file.
   public func read(

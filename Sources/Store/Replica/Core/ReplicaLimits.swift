@@ -7,9 +7,6 @@ public enum ReplicaLimits {
   public static let pendingProposalBytes = 64 << 20
   /// The largest request that an operator may allow: one has to fit between those that wait.
   public static let largestRequest = 60 << 20
-  /// The files that a job has not begun to remove after this time are freed at once. On a slow disk, many old segments
-  /// would otherwise hold up the preparation of new ones.
-  static let gradualRemovalTime: Duration = .seconds(3)
   /// Commands that may wait on one member, whatever their size: each holds a token and a stream.
   public static let pendingProposals = 200_000
   /// Bytes of commands in one log entry. A batch is closed past this, so an entry is at most this plus

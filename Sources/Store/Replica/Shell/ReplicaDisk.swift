@@ -109,8 +109,7 @@ public final class ReplicaDisk: @unchecked Sendable {
 
   /// Carries out a job, and frees the files that it removes in steps, so that the log's syncs don't wait for them.
   private func performGently(_ job: DiskJob) -> DiskResult {
-    let deadline: ContinuousClock.Instant = .now + ReplicaLimits.gradualRemovalTime
-    for case .remove(let path) in job.operations where .now < deadline { fileSystem.removeGradually(path) }
+    fileSystem.removeGradually(job.operations.compactMap { if case .remove(let path) = $0 { path } else { nil } })
     return perform(job)
   }
 

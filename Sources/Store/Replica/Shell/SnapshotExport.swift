@@ -1,4 +1,5 @@
 import EtcdStorage
+import LargeFiles
 import MVCC
 import Persistence
 import Primitives
@@ -11,9 +12,6 @@ public final class SnapshotExport: Sendable {
     var count: Int
     var checksum: UInt32
   }
-
-  /// What a sync of the log may have to wait behind.
-  private static let syncBytes: UInt64 = 2 << 20
 
   public let bytes: UInt64
   private let pieces: [Piece]
@@ -39,7 +37,7 @@ public final class SnapshotExport: Sendable {
           Piece(offset: offset, count: bytes.count, checksum: CRC32C.checksum(bytes)))
         try fileSystem.perform([.write(path: path, offset: offset, bytes: .array(bytes))])
         // Nobody needs it to be durable; but the log's syncs would wait for all that piled up.
-        if offset >= synced + Self.syncBytes {
+        if offset >= synced + UInt64(GradualSync.stepBytes) {
           try fileSystem.perform([.syncData(path: path)])
           synced = offset
         }
@@ -57,7 +55,7 @@ public final class SnapshotExport: Sendable {
   deinit { _ = try? fileSystem.perform(.remove(path: path)) }
 
   /// Frees the file after its last use, without holding up the log. Blocks.
-  public func discard() { fileSystem.removeGradually(path) }
+  public func discard() { fileSystem.removeGradually([path]) }
 
   public var pieceCount: Int { pieces.count }
 

@@ -48,7 +48,7 @@ struct ArchiveFolder: Sendable {
   func remove(_ files: [ArchiveFile]) throws {
     let fileSystem: LinuxFileSystem = LinuxFileSystem()
     for file in files {
-      if file.kind == .snapshot { fileSystem.removeGradually("\(path)/\(file.name)") }
+      if file.kind == .snapshot { fileSystem.removeGradually(["\(path)/\(file.name)"]) }
       try fileSystem.perform([.remove(path: "\(path)/\(file.name)")])
     }
   }

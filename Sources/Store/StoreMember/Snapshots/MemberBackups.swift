@@ -2,7 +2,6 @@ import Crypto
 import EtcdStorage
 import Foundation
 import Linux
-import Persistence
 import Primitives
 import Replica
 import SnapshotStorage
@@ -30,8 +29,6 @@ struct MemberBackups: BackupSource {
       throw StartFailure("cannot save \(path): \(StagingFolder.reason(error))").caused(by: error)
     }
   }
-
-  func removeGradually(_ path: String) { LinuxFileSystem().removeGradually(path) }
 
   func verify(_ path: String) throws { try ClientSnapshotFile(path).verify(skipsHashCheck: false) }
 

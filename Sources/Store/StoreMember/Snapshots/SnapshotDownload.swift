@@ -4,8 +4,8 @@ import EtcdMessages
 import EtcdProto
 import Foundation
 import Glibc
+import LargeFiles
 import Primitives
-import SnapshotStorage
 
 /// Downloads a snapshot to a file. The file appears only once it is complete and durable.
 public struct SnapshotDownload {

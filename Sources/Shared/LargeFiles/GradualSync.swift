@@ -6,7 +6,7 @@ import Glibc
 /// with them every write of the store.
 public struct GradualSync {
   /// What a sync of the log may have to wait behind.
-  static let stepBytes: Int = 2 << 20
+  public static let stepBytes: Int = 2 << 20
 
   private let descriptor: CInt
   private var unsyncedBytes: Int = 0
