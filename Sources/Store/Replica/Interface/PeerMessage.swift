@@ -93,7 +93,8 @@ extension PeerMessage {
 
   /// Appends the message in the form that `Docs/Internals/Formats.md` gives under "Between members".
   public func encode(into bytes: inout [UInt8]) {
-    if case .raft(let message) = self { bytes.reserveCapacity(bytes.count + 1 + message.encodedSize) }
+    // Sizing takes a pass over the entries, which pays only for a new buffer.
+    if bytes.capacity == 0, case .raft(let message) = self { bytes.reserveCapacity(1 + message.encodedSize) }
     encode(into: &bytes) { $1.append(contentsOf: $0) }
   }
 
