@@ -1,3 +1,4 @@
+import EventLoops
 import HTTP2
 import NIOCore
 import NIOPosix
@@ -111,6 +112,7 @@ public final class HTTP2Transport: CallTransport {
         authority: endpoint.authority, scheme: endpoint.isSecure ? "https" : "http",
         usability: usability, metadata: metadata, loop: channel.eventLoop)
       let pipeline = channel.pipeline.syncOperations
+      try pipeline.addHandler(DirectWriter())
       if let context { try pipeline.addHandlers(context.clientHandlers(for: tls.serverName ?? endpoint.host)) }
       try pipeline.addHandler(calls.makeHandler())
       return NIOLoopBound(calls, eventLoop: channel.eventLoop)

@@ -197,7 +197,7 @@ final class ListenerCore: Sendable {
     }
     if let context {
       let (handshake, follower) = context.serverHandlers()
-      try channel.pipeline.syncOperations.addHandlers(handshake, follower)
+      try channel.pipeline.syncOperations.addHandlers(DirectWriter(), handshake, follower)
       try channel.pipeline.syncOperations.addHandler(WriteSlicer())
       try channel.pipeline.syncOperations.addHandler(
         ProtocolChooser(core: self, tls: handshake))

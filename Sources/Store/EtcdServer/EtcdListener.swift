@@ -1,3 +1,4 @@
+import EventLoops
 import Glibc
 import HTTP2
 import Logging
@@ -251,6 +252,9 @@ public final class EtcdListener: Sendable {
       channel.close(promise: nil)
     }
     channel.closeFuture.whenComplete { _ in timeout.cancel() }
+    // Plain HTTP/1.1 has no use for the writer: a response's head and body should leave in one system call.
+    let writer: DirectWriter = DirectWriter()
+    if usesTLS { try channel.pipeline.syncOperations.addHandler(writer, position: .first) }
     let detector = PrefaceDetector { [gate] detected in
       timeout.cancel()
       return detected == .http2 && service.hasGRPC ? gate.opening : nil
@@ -262,7 +266,10 @@ public final class EtcdListener: Sendable {
         server: self, front: self.front, loop: loop, isForMetrics: service == .metrics, isGuest: isGuest, socket: socket
       )
       switch detected {
-      case .http2: try self.installHTTP2(channel, service, endpoints)
+      case .http2:
+        if !usesTLS { try channel.pipeline.syncOperations.addHandler(writer, position: .first) }
+        socket.writer = writer
+        try self.installHTTP2(channel, service, endpoints)
       case .http1 where service.hasHTTP: try self.installHTTP1(channel, endpoints)
       case .http1: channel.close(promise: nil)
       }

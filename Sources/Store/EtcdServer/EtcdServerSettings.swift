@@ -134,8 +134,6 @@ enum EtcdServerLimits {
   static let smallPieceBytes: Int = 16 << 10
   /// One write to a socket: below the channel's high-water mark, and more than `HTTP2Limits.bulkTarget`.
   static let socketWriteBytes: Int = 256 << 10
-  /// Bytes of small writes after which the channel is asked whether the socket took them. Asking is slow.
-  static let uncheckedWriteBytes: Int = 8 << 10
   /// Bytes held for a connection with a full socket, above which its requests are not read.
   static let unreadBytesToPauseReads: Int = 1 << 20
   /// Housekeeping intervals without progress after which a connection counts as stalled: two seconds.

@@ -1,3 +1,4 @@
+import EventLoops
 import Glibc
 import Logging
 import NIOCore
@@ -174,6 +175,7 @@ final class PeerLink: @unchecked Sendable {
           // What goes past the pipeline would go in the clear.
           if try security?.dialled(channel, address.host, address.port, address.isSecured) == true {
             bound.value.dropDuplicate()
+            try channel.pipeline.syncOperations.addHandler(DirectWriter(), position: .first)
           }
           try channel.pipeline.syncOperations.addHandler(
             PeerDialler(hello: hello, within: bound.value.handshakeTimeout) { bound.value.handle($0, on: channel) })

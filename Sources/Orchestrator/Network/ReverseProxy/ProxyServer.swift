@@ -1,3 +1,4 @@
+import EventLoops
 import HTTP2
 import Logging
 import NIOCore

@@ -58,6 +58,8 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   /// A frame whose end has not arrived.
   private var partial = ByteBuffer()
   private var isInBurst = false
+  /// A copy of the channel's flag, which every request needs several times and which is slow to read.
+  private var isWritable: Bool = true
   private var readWasSuppressed = false
   /// See `HTTP2Limits.rapidResetsPerRead`.
   private var isReadPaused = false
@@ -90,12 +92,13 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   public var isConnected: Bool { context != nil }
 
   /// Whether the socket is behind: nothing more leaves until it has caught up.
-  public var isCongested: Bool { context.map { !$0.channel.isWritable } ?? true }
+  public var isCongested: Bool { context == nil || !isWritable }
 
   // MARK: Life
 
   public func handlerAdded(context: ChannelHandlerContext) {
     self.context = context
+    isWritable = context.channel.isWritable
     if context.channel.isActive { begin(context) }
   }
 
@@ -316,7 +319,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   /// Reads are asked for by the channel after each read. A server's wait while its client reads nothing; a client always
   /// reads: two that wait for each other would do so for ever.
   public func read(context: ChannelHandlerContext) {
-    if context.channel.isWritable && !isReadPaused || connection.role == .client {
+    if isWritable && !isReadPaused || connection.role == .client {
       context.read()
     } else {
       readWasSuppressed = true
@@ -324,7 +327,8 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   }
 
   public func channelWritabilityChanged(context: ChannelHandlerContext) {
-    if context.channel.isWritable {
+    isWritable = context.channel.isWritable
+    if isWritable {
       flush()
       resumeReads()
     }
@@ -342,7 +346,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   }
 
   private func resumeReads() {
-    guard readWasSuppressed, !isReadPaused, let context, context.channel.isWritable else { return }
+    guard readWasSuppressed, !isReadPaused, let context, isWritable else { return }
     readWasSuppressed = false
     context.read()
   }
@@ -354,7 +358,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
   public func flush() {
     guard !isInBurst, let context else { return }
     // A write may complete at once and let waiting streams go on, whose users may write more.
-    while context.channel.isWritable, !isWritePaused {
+    while isWritable, !isWritePaused {
       connection.pump()
       if connection.output.isEmpty {
         guard let event = connection.takePendingEvent() else { break }
@@ -381,7 +385,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
     var own =
       connection.queueMemory &+ connection.output.count &+ connection.unfinishedBytes
       &+ partial.readableBytes
-    if !context.channel.isWritable {
+    if !isWritable {
       // What the socket doesn't take.
       own &+= (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
     }

@@ -1,3 +1,4 @@
+import EventLoops
 import HTTP2
 import NIOCore
 import Primitives
@@ -28,6 +29,8 @@ final class ClientSocket: ChannelDuplexHandler {
 
   /// The HTTP/2 handler, which accounts for its own queues and requests. Nil for HTTP/1.1 and WebSocket.
   var http2: HTTP2Handler?
+  /// Says whether the socket has taken a write that passed straight through. Nil for HTTP/1.1 and WebSocket.
+  var writer: DirectWriter?
   /// Calls that go on when the socket has caught up.
   var waiting: [StreamKey: Call] = [:]
   /// When responses were last written; nil if the connection has been read since.
@@ -48,8 +51,6 @@ final class ClientSocket: ChannelDuplexHandler {
   private var flood: (start: NIODeadline, bytes: Int)?
   private var takesTurns: Bool = false
   private var writeBytes: Int = 0
-  /// The memory of the writes that passed straight through since the socket was last seen to be drained.
-  private var uncheckedBytes: Int = 0
   private var requestBytes: Int = 0
   private var accountedBytes: Int = 0
   /// The bytes read or written, and the number of `checkStall` calls, since `checkStall` last saw progress.
@@ -161,18 +162,13 @@ final class ClientSocket: ChannelDuplexHandler {
     let buffer = unwrapOutboundIn(data)
     // The unused end of a large buffer is never touched.
     let cost = min(buffer.capacity, buffer.readableBytes + 1 << 20) + 256
-    guard http2 != nil, promise == nil, writeBytes == 0, !isWriting, buffer.readableBytes <= largestWrite else {
+    guard let writer, promise == nil, writeBytes == 0, !isWriting, buffer.readableBytes <= largestWrite else {
       return enqueue(Write(rest: buffer, promise: promise, cost: cost))
     }
-    uncheckedBytes += cost
     movedBytes &+= buffer.readableBytes
     context.writeAndFlush(data, promise: nil)
-    guard usesTLS || uncheckedBytes >= EtcdServerLimits.uncheckedWriteBytes, self.context != nil else { return }
-    if (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) != 0 {
-      // An empty write completes when all earlier writes have completed.
-      enqueue(Write(rest: ByteBuffer(), promise: nil, cost: uncheckedBytes))
-    }
-    uncheckedBytes = 0
+    // An empty write completes when all earlier writes have completed.
+    if !writer.isIdle, self.context != nil { enqueue(Write(rest: ByteBuffer(), promise: nil, cost: cost)) }
   }
 
   private var largestWrite: Int { usesTLS ? pacer.memory.tlsWriteBytes : EtcdServerLimits.socketWriteBytes }

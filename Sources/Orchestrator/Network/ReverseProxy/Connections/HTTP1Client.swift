@@ -1,3 +1,4 @@
+import EventLoops
 import HTTP2
 import NIOCore
 import NIOHTTP1
@@ -147,7 +148,8 @@ final class HTTP1Client: HTTP1Socket, ClientSide {
     guard state == .open, !sendsChunks, let plain, plain.isIdle, let pipe = loop.pipe else { return 0 }
     let size = pipe.fill(from: socket, atMost: limit)
     guard size > 0 else { return 0 }
-    plain.send(&output, then: pipe)
+    plain.withIdleSocket { pipe.send(to: $0, after: &output) }
+    pipe.empty(into: &output)
     needsFlush()
     return size
   }

@@ -31,8 +31,18 @@ final class SplicePipe {
     return count
   }
 
-  /// Gives a socket as much as it has room for. NIO has made the process ignore SIGPIPE.
-  func send(to socket: CInt) { count -= max(0, clinux_splice(exit, socket, count)) }
+  /// Gives a socket `output` and then the pipe's content, as far as it has room. The rest stays where it is.
+  func send(to socket: CInt, after output: inout ByteBuffer) {
+    if output.readableBytes > 0 {
+      output.readWithUnsafeReadableBytes {
+        max(0, Glibc.send(socket, $0.baseAddress, $0.count, CInt(MSG_NOSIGNAL | MSG_MORE)))
+      }
+    }
+    guard output.readableBytes == 0 else { return }
+    output.clear()
+    // NIO has made the process ignore SIGPIPE.
+    count -= max(0, clinux_splice(exit, socket, count))
+  }
 
   /// Appends the rest to a buffer.
   func empty(into buffer: inout ByteBuffer) {
