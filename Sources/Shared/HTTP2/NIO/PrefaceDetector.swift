@@ -38,7 +38,7 @@ public final class PrefaceDetector: ChannelInboundHandler, RemovableChannelHandl
     }
     held.writeBuffer(&buffer)
     guard state == .detecting, let detected = Self.detect(held.readableBytesView) else { return }
-    guard let delay = delay(detected) else { return goOn(context, detected, isReadOver: false) }
+    guard let delay = delay(detected) else { return goOn(context, detected) }
     state = .waiting
     // What the client sends meanwhile stays in its socket.
     _ = try? context.channel.syncOptions?.setOption(.autoRead, value: false)
@@ -47,15 +47,16 @@ public final class PrefaceDetector: ChannelInboundHandler, RemovableChannelHandl
       let (detector, context) = bound.value
       guard detector.state == .waiting, context.channel.isActive else { return }
       guard case .success = result else { return context.close(promise: nil) }
-      detector.goOn(context, detected, isReadOver: true)
+      detector.goOn(context, detected)
       _ = try? context.channel.syncOptions?.setOption(.autoRead, value: true)
     }
   }
 
   public func handlerRemoved(context: ChannelHandlerContext) { state = .decided }
 
-  /// - Parameter isReadOver: whether the channel has already signaled the end of the read that brought the held bytes.
-  private func goOn(_ context: ChannelHandlerContext, _ detected: Detected, isReadOver: Bool) {
+  private func goOn(_ context: ChannelHandlerContext, _ detected: Detected) {
+    // After a wait, the channel has already signaled the end of the read that brought the held bytes.
+    let isReadOver: Bool = state == .waiting
     state = .decided
     do {
       try install(context.channel, detected)
