@@ -10,11 +10,11 @@ public struct GradualRemoval {
   /// `F_SETLEASE`, which glibc declares only under `_GNU_SOURCE`.
   private static let setLease: Int32 = 1_024
 
-  private let deadline: ContinuousClock.Instant
+  /// The limit for all files of this removal together. What is left then is freed at once, so that a slow disk doesn't
+  /// hold up the next snapshot or log segment.
+  private let deadline: ContinuousClock.Instant = .now + .seconds(3)
 
-  /// - Parameter time: the limit for all files together. What is left then is freed at once, so that a slow disk
-  ///   doesn't hold up the next snapshot or log segment.
-  public init(within time: Duration = .seconds(3)) { deadline = .now + time }
+  public init() {}
 
   /// Returns whether the file was removed. If it is small or the time is up, it is left for the caller to unlink.
   @discardableResult
