@@ -68,6 +68,12 @@ import Testing
     }
   }
 
+  @Test func `the proxy subresource doesn't cover flags, status and checkpoints`() {
+    for (path, needed) in ["flagz": "configz", "statusz": "statusz", "checkpoint": "checkpoint"] {
+      #expect(PortAccess.attributes(method: "GET", segments: [path]).subresources == [needed])
+    }
+  }
+
   @Test func `answers are kept for a while, and wrong tokens don't push them out`() async throws {
     let reviewer = Reviewer()
     let access = reviewer.access()

@@ -113,8 +113,10 @@ final class PortAccess: Sendable {
     case "stats": (verb, ["stats"])
     case "logs": (verb, ["log"])
     case "healthz": (verb, ["healthz", "proxy"])
-    case "configz", "flagz": (verb, ["configz", "proxy"])
-    case "statusz": (verb, ["statusz", "proxy"])
+    case "configz": (verb, ["configz", "proxy"])
+    case "flagz": (verb, ["configz"])
+    case "statusz": (verb, ["statusz"])
+    case "checkpoint": (verb, ["checkpoint"])
     case "pods", "runningpods": (verb, ["pods", "proxy"])
     // A WebSocket begins with GET, but a user with read-only access must not run programs.
     case "exec", "attach", "portForward": ("create", ["proxy"])
