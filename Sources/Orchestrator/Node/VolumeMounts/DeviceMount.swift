@@ -2,6 +2,7 @@ import CLinux
 import Glibc
 import KubeAPI
 import Linux
+import Primitives
 
 /// A `local` volume whose path is a block device, for pods that need a file system. Each pod has its own mount of the
 /// same file system.
@@ -27,7 +28,7 @@ struct DeviceMount: Sendable {
   var device: String { request.source["path"].string.flatMap(Disk.realPath) ?? "" }
 
   private var isReadOnly: Bool {
-    request.isReadOnly || request.mountOptions.contains { $0.split(separator: ",").contains("ro") }
+    request.isReadOnly || request.mountOptions.contains { $0.split(atByte: ",").contains("ro") }
   }
 
   func mount(formatsUnrecognized: @Sendable () async throws -> Bool) async throws {

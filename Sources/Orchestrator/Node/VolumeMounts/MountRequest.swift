@@ -41,7 +41,7 @@ public struct MountRequest: Sendable {
   public var mountOptions: [String] {
     let older = persistentVolume["metadata"]["annotations"]["volume.beta.kubernetes.io/mount-options"].string
     guard let older, spec.has("nfs") else { return spec["mountOptions"].strings }
-    return older.split(separator: ",").map(String.init)
+    return older.split(atByte: ",")
   }
 
   /// - Parameter policy: the CSIDriver's spec; null where there is no such object.

@@ -8,12 +8,15 @@ import Linux
 enum NFSMount {
   static func arguments(_ request: MountRequest, target: String) throws -> [String] {
     var server = request.source["server"].string ?? ""
-    guard !server.hasPrefix("-") else { throw MountError("\"\(server)\" is not a valid NFS server") }
+    guard server.utf8.first != UInt8(ascii: "-") else { throw MountError("\"\(server)\" is not a valid NFS server") }
     guard !request.isBlock else { throw MountError("an nfs volume can't have volumeMode Block") }
     if server.contains(":"), !server.hasPrefix("[") { server = "[\(server)]" }
     let options = request.mountOptions + (request.isReadOnly ? ["ro"] : [])
     let flags: [String] = options.isEmpty ? [] : ["-o", options.joined(separator: ",")]
-    return ["-t", "nfs"] + flags + ["\(server):\(request.source["path"].string ?? "")", target]
+    let arguments: [String] = ["-t", "nfs"] + flags + ["\(server):\(request.source["path"].string ?? "")", target]
+    // A NUL would end its argument early, and cut off the option `ro`.
+    guard !arguments.joined().utf8.contains(0) else { throw MountError("the volume's source or options contain a NUL") }
+    return arguments
   }
 
   /// Cancellation kills the command.

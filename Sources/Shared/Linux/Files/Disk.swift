@@ -1,4 +1,5 @@
 import Glibc
+import Primitives
 
 /// The few operations on files and directories that the agent needs, with one kind of error.
 ///
@@ -94,7 +95,7 @@ public enum Disk {
 
   /// Syncs the directory that contains `path`.
   public static func syncName(of path: String) throws(SystemError) {
-    try syncDirectory(path.lastIndex(of: "/").map { String(path[...$0]) } ?? ".")
+    try syncDirectory(path.parentPath.map { $0 + "/" } ?? ".")
   }
 
   /// Takes all permissions from group and others, if others have any. A directory that is missing stays so.
@@ -111,10 +112,10 @@ public enum Disk {
   {
     if mkdir(path, mode) != 0 {
       if errno == EEXIST { return }
-      guard errno == ENOENT, let slash = path.lastIndex(of: "/"), slash != path.startIndex else {
+      guard errno == ENOENT, let parent: String = path.parentPath, !parent.isEmpty else {
         throw SystemError("mkdir", path)
       }
-      try makeDirectories(String(path[..<slash]), mode: mode, isDurable: isDurable)
+      try makeDirectories(parent, mode: mode, isDurable: isDurable)
       guard mkdir(path, mode) == 0 || errno == EEXIST else { throw SystemError("mkdir", path) }
     }
     if isDurable { try syncName(of: path) }

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import HostEnvironment
+import Primitives
 
 /// What is mounted in the agent's own namespace. Source: proc_pid_mountinfo(5).
 public enum MountTable {
@@ -82,11 +83,11 @@ public enum MountTable {
 
   /// Where something is mounted below a directory, the latest mounts first: they may lie in earlier ones.
   static func places(below directory: String, in table: String) -> [String] {
-    table.split(separator: "\n").compactMap { line in
-      let fields = line.split(separator: " ")
+    table.split(atByte: "\n").compactMap { line in
+      let fields: [String] = line.split(atByte: " ")
       guard fields.count > 4 else { return nil }
-      let place = unescaped(fields[4])
-      return place.hasPrefix(directory + "/") ? place : nil
+      let place: String = unescaped(fields[4][...])
+      return place.utf8.starts(with: (directory + "/").utf8) ? place : nil
     }.reversed()
   }
 

@@ -2,6 +2,7 @@ import Glibc
 import Images
 import KubeAPI
 import Linux
+import Primitives
 
 /// The directories that an image declares as `VOLUME`. Each container gets a copy of its own, which it can write even
 /// where its root is read-only, and which goes with it.
@@ -17,9 +18,9 @@ enum ImageVolumes {
   ///
   /// - Parameter declared: `Volumes` of the image's configuration.
   static func paths(declared: Value, mounts: [ContainerConfiguration.Mount]) throws -> [String] {
-    func names(_ path: String) -> [Substring] {
-      var names: [Substring] = []
-      for name in path.split(separator: "/") where name != "." {
+    func names(_ path: String) -> [String] {
+      var names: [String] = []
+      for name in path.pathSegments where name != "." {
         if name == ".." { _ = names.popLast() } else { names.append(name) }
       }
       return names

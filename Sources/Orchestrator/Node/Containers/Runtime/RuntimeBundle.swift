@@ -1,6 +1,7 @@
 import Glibc
 import Images
 import KubeAPI
+import Primitives
 
 /// Writes an OCI runtime configuration (`config.json`) for a container.
 ///
@@ -132,7 +133,7 @@ struct RuntimeBundle {
     let directory =
       configuration.workingDirectory.flatMap { $0.isEmpty ? nil : $0 }
       ?? configuration.image.configuration.workingDirectory
-    guard directory.isEmpty || directory.hasPrefix("/") else {
+    guard directory.isEmpty || directory.isAbsolutePath else {
       throw RuntimeError(.invalidConfiguration, "working directory \(directory) is not absolute")
     }
     var process: Value = [
@@ -273,7 +274,7 @@ struct RuntimeBundle {
     for (index, path) in imageVolumes.enumerated() {
       mounts.append(bind(ImageVolumes.directory(index, in: containerDirectory), path, ["rw"]))
     }
-    let targets = Set(configuration.mounts.map { "/" + $0.target.split(separator: "/").joined(separator: "/") })
+    let targets = Set(configuration.mounts.map { "/" + $0.target.pathSegments.joined(separator: "/") })
     // A volume replaces the usual mount at its place. The node's `/dev` brings its own terminals and queues.
     mounts.removeAll { mount in
       let place = mount["destination"].string ?? ""
@@ -288,7 +289,7 @@ struct RuntimeBundle {
       binds.append((target, bind("\(sandboxDirectory)/\(name)", target, [root])))
     }
     let message = configuration.terminationMessagePath
-    if message.hasPrefix("/"), !targets.contains(message) {
+    if message.isAbsolutePath, !targets.contains(message) {
       binds.append((message, bind(containerDirectory + "/termination-log", message, ["rw"])))
     }
     let parts = Self.parts(of: configuration, in: containerDirectory)
@@ -311,7 +312,7 @@ struct RuntimeBundle {
     }
   }
 
-  private func depth(_ path: String) -> Int { path.split(separator: "/").count }
+  private func depth(_ path: String) -> Int { path.pathSegments.count }
 
   /// The parts of volumes that a container mounts, by where it sees them.
   static func parts(

@@ -2,6 +2,7 @@ import CLinux
 import Glibc
 import KubeAPI
 import Linux
+import Primitives
 
 /// A file or directory in a volume that a container mounts instead of the whole (`subPath`).
 ///
@@ -25,9 +26,9 @@ struct VolumePart: Sendable, Equatable {
     var info = stat()
     guard fstat(root.number, &info) == 0 else { throw SystemError("stat", volume) }
     var made = "."
-    for name in path.split(separator: "/") {
+    for name in path.pathSegments {
       let parent = try Descriptor(opening: made, inRoot: root, O_RDONLY | O_DIRECTORY)
-      let isNew = mkdirat(parent.number, String(name), 0o755) == 0
+      let isNew = mkdirat(parent.number, name, 0o755) == 0
       guard isNew || errno == EEXIST else { throw SystemError("mkdir", path) }
       made += "/\(name)"
       guard isNew else { continue }

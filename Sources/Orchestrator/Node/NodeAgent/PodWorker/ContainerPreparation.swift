@@ -233,6 +233,7 @@ struct ContainerPreparation: Sendable {
       }
       let target = mount["mountPath"].string ?? ""
       guard !target.isEmpty else { throw PreparationError("the volumeMount of volume \"\(name)\" has no mountPath") }
+      guard !target.utf8.contains(0) else { throw PreparationError("mountPath \(quoted(target)) contains a NUL") }
       guard var source = path(of: volume, pod) else {
         throw PreparationError("volume \"\(name)\" no longer exists")
       }
@@ -244,7 +245,7 @@ struct ContainerPreparation: Sendable {
       let isPublished: Bool = ["configMap", "secret", "projected", "downwardAPI"].contains(where: volume.has)
       if isPublished { published.insert(source) }
       var result = ContainerConfiguration.Mount(
-        source: source, part: part, target: target.hasPrefix("/") ? target : "/" + target,
+        source: source, part: part, target: target.isAbsolutePath ? target : "/" + target,
         isReadOnly: (mount["readOnly"].bool ?? false) || options.contains("ro")
           || volume["persistentVolumeClaim"]["readOnly"] == true || isPublished || volume.has("image"),
         isReadOnlyBelow: Self.isReadOnlyBelow(mount),
@@ -260,18 +261,18 @@ struct ContainerPreparation: Sendable {
 
   /// Creates the mount points that lie inside the given volumes, since runc can't create them in a read-only mount.
   private static func makeMountPoints(of mounts: [ContainerConfiguration.Mount], in volumes: Set<String>) throws {
-    let targets: [[Substring]] = mounts.map { $0.target.split(separator: "/").filter { $0 != "." } }
-    for (mount, target) in zip(mounts, targets) where !target.contains("..") {
+    let targets: [[String]] = mounts.map { $0.target.pathSegments.filter { $0 != "." } }
+    for (mount, target) in zip(mounts, targets) where !mount.target.mayClimbPath {
       let parent: Int? = mounts.indices.filter { targets[$0].count < target.count && target.starts(with: targets[$0]) }
         .max { targets[$0].count < targets[$1].count }
       guard let parent, mounts[parent].part.isEmpty, volumes.contains(mounts[parent].source) else { continue }
-      let names: [Substring] = [mounts[parent].source[...]] + target.dropFirst(targets[parent].count)
+      let names: [String] = [mounts[parent].source] + target.dropFirst(targets[parent].count)
       let place: String = names.joined(separator: "/")
       guard Disk.kind(place) == nil else { continue }
       let source: String = mount.part.isEmpty ? mount.source : "\(mount.source)/\(mount.part)"
       let isFile: Bool = mount.image == nil && Disk.type(source).map { $0 != S_IFDIR } == true
       try Disk.makeDirectories(names.dropLast(isFile ? 1 : 0).joined(separator: "/"))
-      if isFile { try Disk.write([], to: place, mode: 0o644, isDurable: false) }
+      if isFile { _ = try Descriptor(opening: place, O_WRONLY | O_CREAT | O_NOFOLLOW, mode: 0o644) }
     }
   }
 
@@ -304,23 +305,21 @@ struct ContainerPreparation: Sendable {
   /// The part of a volume that a subPath names. Links on the way must stay in the volume and lead somewhere. What isn't
   /// there yet, or lies in memory, only the sandbox can see to (``VolumePart``).
   static func resolve(_ subPath: String, in volume: String) throws -> (volume: String, part: String) {
-    let names = subPath.split(separator: "/")
-    guard !subPath.hasPrefix("/"), !names.contains("..") else {
+    guard !subPath.isAbsolutePath, !subPath.mayClimbPath else {
       throw PreparationError("subPath \"\(subPath)\" must not be absolute, or contain '..'")
     }
     guard let root = Disk.realPath(volume) else { return (volume, subPath) }
-    let start = root == "/" ? root : root + "/"
     var reached = root
-    for name in names {
+    for name in subPath.pathSegments {
       let next = "\(reached)/\(name)"
       let real = Disk.realPath(next)
       if real == nil, Disk.kind(next) == nil { return (root, subPath) }
-      guard let real, real == root || real.hasPrefix(start) else {
+      guard let real, real.relativePath(in: root) != nil else {
         throw PreparationError("subPath \"\(subPath)\" escapes its volume")
       }
       reached = real
     }
-    return (root, String(reached.dropFirst(start.count)))
+    return (root, reached.relativePath(in: root) ?? "")
   }
 
   // MARK: Limits and privileges

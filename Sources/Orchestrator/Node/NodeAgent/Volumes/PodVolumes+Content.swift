@@ -1,6 +1,7 @@
 import Containers
 import Glibc
 import KubeAPI
+import Primitives
 
 /// Content that comes from the API: config maps, secrets, the pod's own fields, tokens.
 extension PodVolumes {
@@ -16,12 +17,14 @@ extension PodVolumes {
     var bytes = 0
     /// A part could not be had and was left out.
     var isIncomplete = false
+    /// The files and directories at the top of the volume.
+    var topNames: Set<String> { Set(byPath.keys.compactMap(\.pathSegments.first)) }
 
     mutating func add(
       _ path: String, _ content: [UInt8], _ mode: mode_t, owner: UInt32? = nil
     ) throws {
-      let parts = path.split(separator: "/").filter { $0 != "." }
-      guard let first = parts.first, !path.hasPrefix("/"), !parts.contains(".."), !first.hasPrefix("..")
+      let parts: [String] = path.pathSegments.filter { $0 != "." }
+      guard let first = parts.first, !path.isAbsolutePath, !path.mayClimbPath, !first.utf8.starts(with: "..".utf8)
       else { throw PreparationError("\"\(path)\" is not a path inside the volume") }
       bytes += content.count
       guard bytes <= Limits.contentBytes else {

@@ -2,6 +2,7 @@ import Glibc
 import KubeAPI
 import KubeClient
 import Linux
+import Primitives
 
 /// How content appears in a volume: all of it at once.
 extension PodVolumes {
@@ -17,17 +18,18 @@ extension PodVolumes {
     defer { if !isPublished { try? Disk.removeTree(directory) } }
     for (path, file) in files.byPath {
       let target = "\(directory)/\(path)"
-      if let slash = target.lastIndex(of: "/") {
-        try Disk.makeDirectories(String(target[..<slash]), mode: 0o755)
-      }
+      try Disk.makeDirectories(target.parentPath ?? directory, mode: 0o755)
       // After a reboot the content is compared with the API's before a container starts.
-      try Disk.write(file.content, to: target, mode: file.mode, isDurable: false)
+      // `Disk.write` won't do: its temporary name may be another key, or too long.
+      let output: Descriptor = try Descriptor(opening: target, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, mode: 0o600)
+      guard fchmod(output.number, file.mode) == 0 else { throw SystemError("chmod", target) }
+      try output.writeAll(file.content)
       if group != nil || file.owner != nil { chown(target, file.owner ?? 0, group ?? 0) }
       // Nobody writes here. Source: Kubernetes, `fsGroup` of volumes that are only read.
       if group != nil { chmod(target, file.mode | 0o440) }
     }
     try Disk.makeDirectories(directory, mode: 0o755)
-    let names = Set(files.byPath.keys.map { String($0.prefix { $0 != "/" }) })
+    let names: Set<String> = files.topNames
     for name in names where Disk.target(ofLink: "\(volume)/\(name)") != "..data/\(name)" {
       unlink("\(volume)/\(name)")
       guard symlink("..data/\(name)", "\(volume)/\(name)") == 0 else {
@@ -42,7 +44,7 @@ extension PodVolumes {
     isPublished = true
     guard let before else { return }
     for name in Self.publishedNames(in: volume).subtracting(names) { unlink("\(volume)/\(name)") }
-    if before.hasPrefix(".."), !before.contains("/") {
+    if before.hasPrefix(".."), before.parentPath == nil {
       try? Disk.removeTree("\(volume)/\(before)")
     }
   }
@@ -56,9 +58,7 @@ extension PodVolumes {
   private func isShown(_ files: Files, by volume: String) -> Bool {
     guard Disk.kind(volume + "/..data") != nil else { return false }
     let shown = Self.publishedNames(in: volume)
-    guard shown == Set(files.byPath.keys.map({ String($0.prefix { $0 != "/" }) })) else {
-      return false
-    }
+    guard shown == files.topNames else { return false }
     return Self.count(volume + "/..data/") == files.byPath.count
       && files.byPath.allSatisfy { path, file in
         (try? Disk.read("\(volume)/..data/\(path)")) == file.content

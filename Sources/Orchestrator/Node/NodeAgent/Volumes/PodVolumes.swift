@@ -273,7 +273,7 @@ struct PodVolumes: Sendable {
 
   /// Those of a PersistentVolume's `mountOptions` that restrict a bind mount. The others concern a file system.
   static func restrictions(among options: [String]) -> [String] {
-    let given = options.flatMap { $0.split(separator: ",") }.map { String($0).trimmingSpace }
+    let given = options.flatMap { $0.split(atByte: ",") }.map(\.trimmingSpace)
     return ["ro", "noexec", "nosuid", "nodev"].filter(given.contains)
   }
 
@@ -294,7 +294,7 @@ struct PodVolumes: Sendable {
   }
 
   private static func checkHostPath(_ path: String, _ source: Value) throws {
-    guard path.hasPrefix("/"), !path.split(separator: "/").contains("..") else {
+    guard path.isAbsolutePath, !path.mayClimbPath else {
       throw PreparationError("hostPath \"\(path)\" must be absolute and without '..'")
     }
     let kind = source["type"].string ?? ""
