@@ -4,6 +4,12 @@ import Testing
 @testable import Controllers
 
 @Suite struct JobPlanTests {
+  @Test(arguments: [("3", 3), ("-1", 0), ("2147483648", 0), ("9223372036854775807", 0)])
+  func `a failure count that no controller wrote counts as none`(text: String, expected: Int) {
+    let pod = PodView(["metadata": ["annotations": ["batch.kubernetes.io/job-index-failure-count": Value(text)]]])
+    #expect(JobPods.failures(ofIndexIn: pod) == Int64(expected))
+  }
+
   @Test(arguments: [("Failed", []), ("TerminatingOrFailed", [1])] as [(String, [Int64?])], [false, true])
   func `a second pod of an index counts against the parallelism if the Job waits for pods to end`(
     expected: (policy: String, created: [Int64?]), isTerminating: Bool

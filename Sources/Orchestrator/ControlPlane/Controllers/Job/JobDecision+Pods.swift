@@ -116,7 +116,8 @@ enum JobPods {
 
   /// How often an index had failed before this pod was made for it.
   static func failures(ofIndexIn pod: PodView) -> Int64 {
-    pod.annotations[failureCountKey].string.flatMap { Int64($0) } ?? 0
+    // Users can write the annotation, and callers add to the number.
+    Int64(max(0, pod.annotations[failureCountKey].string.flatMap { Int32($0) } ?? 0))
   }
 
   /// When a pod's last container ended, as far as that is known. Source: Kubernetes, `getFinishedTime`.
@@ -130,7 +131,7 @@ enum JobPods {
     }
     // Its deletion was asked for as long before as it got to end.
     let grace = pod.object["metadata"]["deletionGracePeriodSeconds"].integer ?? 0
-    return pod.deletionTime?.adding(.seconds(-grace)) ?? pod.creationTime ?? .distantPast
+    return pod.deletionTime?.adding(.seconds(-max(0, grace))) ?? pod.creationTime ?? .distantPast
   }
 
   /// A pod for `index`, or for a Job without indexes.
