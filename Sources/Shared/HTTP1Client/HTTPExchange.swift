@@ -111,6 +111,7 @@ public struct HTTPClientError: CausedError, Sendable, CustomStringConvertible {
     case connectionLost
     case timedOut
     case tooLarge
+    /// The method, the target or a header has a character that HTTP forbids. Nothing was sent.
     case invalid
   }
   public var code: Code
@@ -192,6 +193,8 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   private var wantsMore = true
   /// Whether the request's body is still on its way.
   private var isSending = false
+  /// Whether the request's head is passing NIO's validator, which reports a bad head as an error of the connection.
+  private var isWritingHead: Bool = false
   /// What broke the connection, for an exchange that starts afterwards.
   private var failure: (any Error)?
 
@@ -222,13 +225,16 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
       self.cancel(number, HTTPClientError(.timedOut, "no response within \(timeout.nanoseconds / 1_000_000_000) s"))
     }
     isSending = stream != nil
+    isWritingHead = true
+    channel.write(HTTPClientRequestPart.head(head), promise: nil)
+    isWritingHead = false
+    if case .closed = state { return }
     if let stream {
-      channel.writeAndFlush(HTTPClientRequestPart.head(head), promise: nil)
+      channel.flush()
       let handler = NIOLoopBound(self, eventLoop: channel.eventLoop)
       stream.send(to: channel) { handler.value.isSending = false }
       return channel.read()
     }
-    channel.write(HTTPClientRequestPart.head(head), promise: nil)
     if !body.isEmpty {
       channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil)
     }
@@ -340,6 +346,10 @@ final class HTTPExchangeHandler: ChannelInboundHandler {
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
+    if isWritingHead, error is HTTPParserError {
+      fail(HTTPClientError(.invalid, "the request's method, target or headers contain a forbidden character"))
+      return context.close(promise: nil)
+    }
     if failure == nil { failure = error }
     // The server, or a proxy, closed the socket without TLS's closing alert.
     let isCut = error as? NIOSSLError == .uncleanShutdown

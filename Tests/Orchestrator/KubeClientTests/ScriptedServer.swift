@@ -13,7 +13,7 @@ final class ScriptedServer: Sendable {
   private let listener = Mutex<(any Channel)?>(nil)
   private let tls: NIOSSLContext?
 
-  /// Whether `/livez` goes unanswered.
+  /// Whether `/livez` and `/readyz` go unanswered.
   let hangs = Atomic(false)
 
   init(tls: NIOSSLContext?) { self.tls = tls }
@@ -36,8 +36,8 @@ final class ScriptedServer: Sendable {
           }
           try channel.pipeline.syncOperations.addHandler(
             Answerer { path, token, head in
-              guard path == "livez" else { return self.seen.withLock { $0.append((path, token, head)) } }
-              if self.hangs.load(ordering: .relaxed) { return }
+              if path != "livez" { self.seen.withLock { $0.append((path, token, head)) } }
+              guard ["livez", "readyz"].contains(path), !self.hangs.load(ordering: .relaxed) else { return }
               channel.writeAndFlush(ByteBuffer(string: "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"), promise: nil)
             })
         }
@@ -86,7 +86,7 @@ final class ScriptedServer: Sendable {
           promise: nil)
       default: break
       }
-      guard let size = path == "readyz" ? 2 : Int(path) else { return }
+      guard let size = Int(path) else { return }
       let head = ByteBuffer(string: "HTTP/1.1 200 OK\r\nContent-Length: \(size)\r\n\r\n")
       context.write(wrapOutboundOut(head), promise: nil)
       context.writeAndFlush(

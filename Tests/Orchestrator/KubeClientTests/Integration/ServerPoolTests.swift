@@ -36,7 +36,7 @@ struct ServerPoolTests {
   func reads() async throws {
     try await withServers(2) { (pool, servers) async throws in
       await #expect(throws: HTTPClientError.self) { try await get(pool, "/drop") }
-      #expect(servers.map { Set($0.requests) } == [["drop"], ["drop"]])
+      #expect(servers.map { Set($0.requests).subtracting(["readyz"]) } == [["drop"], ["drop"]])
     }
   }
 
@@ -45,12 +45,42 @@ struct ServerPoolTests {
     try await withServers(2, patience: .seconds(3)) { (pool, servers) async throws in
       let watch = try await pool.send(
         OutgoingRequest(method: "GET", target: "/begin"), isRepeatable: true)
+      servers[0].hangs.store(true, ordering: .relaxed)
       await #expect {
         try await post(pool, "/never")
-      } throws: { ($0 as? HTTPClientError)?.code == .timedOut }
+      } throws: { [.timedOut, .connectionLost].contains(($0 as? HTTPClientError)?.code) }
       await #expect(throws: HTTPClientError.self) { try await watch.body.collect(limit: 100) }
       #expect(try await get(pool, "/5") == 200)
       #expect(servers[1].requests == ["5"])
+    }
+  }
+
+  @Test("none is left for a request that can't be written")
+  func badRequests() async throws {
+    try await withServers(2) { (pool, servers) async throws in
+      for request in [
+        OutgoingRequest(method: "GET", target: "/a b"), OutgoingRequest(method: "G T", target: "/1"),
+        OutgoingRequest(method: "PUT", target: "/1", headers: [("a", "\n")], body: Array("GET /2 x\r\n\r\n".utf8)),
+      ] {
+        let error = await #expect(throws: HTTPClientError.self) { try await pool.send(request, isRepeatable: true) }
+        #expect(error?.code == .invalid && error?.leavesOutcomeUnknown == false)
+        #expect(try await get(pool, "/3") == 200)
+      }
+      #expect(servers.map(\.requests) == [["3", "3", "3"], []])
+    }
+  }
+
+  @Test("one that fails a request but is ready keeps its watches", arguments: ["/drop", "/never"])
+  func failedRequest(path: String) async throws {
+    try await withServers(2, patience: .seconds(2)) { (pool, servers) async throws in
+      let watch = try await pool.send(OutgoingRequest(method: "GET", target: "/begin"), isRepeatable: true)
+      let error = await #expect(throws: HTTPClientError.self) { try await get(pool, path) }
+      #expect(error?.code == (path == "/never" ? .timedOut : .connectionLost))
+      // The body of a watch that was cut would throw.
+      let reader = Task { try await watch.body.collect(limit: 100) }
+      try await Task.sleep(for: .milliseconds(500))
+      reader.cancel()
+      do { _ = try await reader.value } catch { #expect(error is CancellationError) }
     }
   }
 

@@ -9,7 +9,8 @@ import Synchronization
 /// All API servers of a cluster serve the same store, so whichever answers will do, and a watch goes on at another
 /// one from the revision that it had seen. A request that a server may have processed isn't sent to a second one,
 /// unless it only reads. With a server that failed go all connections to it: one that hangs would leave its
-/// watches silent for as long as they last.
+/// watches silent for as long as they last. But a server that is still ready keeps its watches, because the request may
+/// have been at fault: it may be too long, or wait for a dead webhook.
 final class ServerPool: Sendable {
   enum Limits {
     /// How long a server has to begin its answer.
@@ -116,17 +117,23 @@ final class ServerPool: Sendable {
 
   /// Goes back to the first server if another is asked now and the first is ready. Ends the connections to the other.
   func returnToFirst() async {
-    guard let first = state.withLock({ $0.current == 0 ? nil : $0.pools[0] }),
-      let response = try? await first.send(
-        OutgoingRequest(method: "GET", target: "/readyz"), headTimeout: Limits.probe, isRepeatable: true),
-      (try? await response.body.collect(limit: Limits.probeBytes)) != nil, response.status == 200
-    else { return }
+    guard let first = state.withLock({ $0.current == 0 ? nil : $0.pools[0] }), await Self.isReady(first) else { return }
     let other = state.withLock { state -> (any HTTPTransport)? in
       guard state.pools[0] === first, state.current != 0 else { return nil }
       defer { state.current = 0 }
       return state.pools[state.current]
     }
     other?.cut(after: Limits.drain)
+  }
+
+  private static func isReady(_ pool: any HTTPTransport) async -> Bool {
+    let status: Int? = try? await within(Duration(Limits.probe)) {
+      let response: IncomingResponse = try await pool.send(
+        OutgoingRequest(method: "GET", target: "/readyz"), headTimeout: Limits.probe, isRepeatable: true)
+      _ = try await response.body.collect(limit: Limits.probeBytes)
+      return response.status
+    }
+    return status == 200
   }
 
   /// Sends a request, at most once to each server.
@@ -169,7 +176,9 @@ final class ServerPool: Sendable {
         where [.cannotConnect, .connectionLost, .timedOut].contains(error.code)
       {
         // A connection that broke under a write may just have been closed as idle; a dead server's next one fails.
-        if error.code != .connectionLost || isRepeatable, turn(from: pool) { pool.cut() }
+        if error.code != .connectionLost || isRepeatable, turn(from: pool) {
+          if error.code == .cannotConnect { pool.cut() } else { Task { if await !Self.isReady(pool) { pool.cut() } } }
+        }
         guard attempts < count, error.code == .cannotConnect || isRepeatable else { throw error }
         try Task.checkCancellation()
       }
