@@ -34,7 +34,7 @@ struct StatusCommand: AsyncParsableCommand {
     let status: Value
     do {
       let client: APIClient = try APIClient(found, userAgent: "martlet-status")
-      status = try await client.get("/ui/data/status?namespace=" + PercentEncoding.encode(namespace ?? ""))
+      status = try await client.get(URLPath("ui", "data", "status").target([("namespace", namespace ?? "")]))
     } catch {
       status = ["verdict": "unknown", "headlines": [Value(Self.reason(for: error))]]
     }

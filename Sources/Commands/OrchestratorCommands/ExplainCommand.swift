@@ -88,7 +88,7 @@ struct ExplainCommand: AsyncParsableCommand {
   /// Nil for a pod without trouble, and for one whose placement says it all.
   private static func trouble(of pod: PodView, _ client: APIClient) async -> String? {
     guard !pod.nodeName.isEmpty else { return nil }
-    let selector: String = "involvedObject.uid=\(pod.uid)"
+    let selector: String = FieldSelector.text("involvedObject.uid", is: pod.uid)
     let events: [Value] =
       (try? await client.list(.events, namespace: pod.namespace, fieldSelector: selector))?["items"].elements ?? []
     let cause: PodCause = PodCause(pod, events: events)
@@ -99,9 +99,11 @@ struct ExplainCommand: AsyncParsableCommand {
       text += "\n  \(age) ago, \(event["reason"].string ?? ""): \(event["message"].string ?? "")"
     }
     guard let container = cause.container else { return text }
-    let path: String =
-      "/api/v1/namespaces/\(pod.namespace)/pods/\(pod.name)/log?container=\(container)&previous=\(cause.isPreviousRun)"
-    guard let log = try? await client.text(path + "&tailLines=10&limitBytes=8192"), log.status == 200 else {
+    let path: URLPath = ResourceType.pods.url(namespace: pod.namespace, name: pod.name, subresource: "log")
+    let query: [(String, String)] = [
+      ("container", container), ("previous", "\(cause.isPreviousRun)"), ("tailLines", "10"), ("limitBytes", "8192"),
+    ]
+    guard let log = try? await client.text(path.target(query)), log.status == 200 else {
       return text + "\n\nThe log of \(container) can't be read."
     }
     let lines: [Substring] = log.text.split(whereSeparator: \.isNewline)
@@ -124,6 +126,7 @@ struct ExplainCommand: AsyncParsableCommand {
     let type = ResourceType(
       GroupVersionKind(group: read.resource.group, version: "v1", kind: ""), plural: read.resource.rawValue,
       isNamespaced: !read.namespace.isEmpty)
+    if let name = read.name, !URLPath.canAddress(name) { return [] }
     do {
       if let name = read.name { return [try await client.get(type, namespace: read.namespace, name: name)] }
       return try await client.list(type, namespace: read.namespace, labelSelector: read.labelSelector)["items"].elements

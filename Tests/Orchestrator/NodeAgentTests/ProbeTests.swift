@@ -91,7 +91,7 @@ import Testing
 
   @Test(arguments: [
     ("", "/"), ("/a b/ü", "/a%20b/%C3%BC"), ("/a%20b", "/a%20b"), ("/100%", "/100%25"), ("/a\r\nb", "/a%0D%0Ab"),
-    ("/{a}?b={c d}&e=%#f", "/%7Ba%7D?b={c%20d}&e=%"),
+    ("/{a}?b={c d}&e=%#f", "/%7Ba%7D?b=%7Bc%20d%7D&e=%"),
   ])
   func `a path is escaped once`(path: String, expected: String) {
     #expect(HandlerRunner.requestTarget(path) == expected)

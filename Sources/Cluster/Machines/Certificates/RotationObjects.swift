@@ -48,7 +48,7 @@ final class RotationObjects {
   /// - Returns: a line for each namespace whose pods get a different `ca.crt` from the machines' own.
   func outdatedPodBundles(except skipped: [String]) async throws -> [String] {
     if skipped.contains(Self.podBundle) { return [] }
-    return try await client.list(.configMaps, fieldSelector: "metadata.name=\(Self.podBundle)")["items"].elements
+    return try await client.list(.configMaps, fieldSelector: FieldSelector.text(name: Self.podBundle))["items"].elements
       .filter { $0["data"]["ca.crt"].string?.contains(keys.bundle) != true }
       .map { "the controllers have not updated the ConfigMap \(ObjectKey($0))" }
   }

@@ -173,7 +173,8 @@ final class Nodes: Part {
         try await api.delete(.nodes, name: node.name)
         // The pods' processes have ended. The pod garbage collector can't know that, and would wait for the node to
         // return.
-        for pod in try await api.list(.pods, fieldSelector: "spec.nodeName=\(node.name)")["items"].elements {
+        let selector: String = FieldSelector.text("spec.nodeName", is: node.name)
+        for pod in try await api.list(.pods, fieldSelector: selector)["items"].elements {
           let pod = AnyObjectView(pod)
           _ = try? await api.delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid, graceSeconds: 0)
         }

@@ -102,7 +102,8 @@ struct DisruptionController: Sendable {
     if isDeleted == true { return true }
     // Kubernetes' role for this controller can't read pods.
     let current: [Value] = try await context.ownClient.list(
-      .pods, namespace: AnyObjectView(budget).namespace, fieldSelector: "metadata.name=\(name)")["items"].elements
+      .pods, namespace: AnyObjectView(budget).namespace, fieldSelector: FieldSelector.text(name: name)
+    )["items"].elements
     return isDeleted
       == current.map(PodView.init).first { DisruptionPlan.selector(budget).matches($0.labels) }?.isBeingDeleted
   }
@@ -128,7 +129,8 @@ struct DisruptionController: Sendable {
   private static func scale(
     of owner: OwnerReference, _ namespace: String, _ context: ControllerContext
   ) async throws -> Scale {
-    guard let type = context.type(apiVersion: owner.apiVersion, kind: owner.kind) else { return .missing }
+    guard URLPath.canAddress(owner.name), let type = context.type(apiVersion: owner.apiVersion, kind: owner.kind)
+    else { return .missing }
     do {
       let scale = try await context.client.get(type, namespace: namespace, name: owner.name, subresource: "scale")
       guard AnyObjectView(scale).uid == owner.uid else { return .missing }

@@ -56,7 +56,7 @@ struct ResourceQuotaController: Sendable {
       // Read before what it counts: whatever is written meanwhile makes the update fail.
       // Kubernetes' role for this controller may list quotas, but not get one.
       let found = try await context.client.list(
-        .resourceQuotas, namespace: key.namespace, fieldSelector: "metadata.name=\(key.name)")
+        .resourceQuotas, namespace: key.namespace, fieldSelector: FieldSelector.text(name: key.name))
       guard var quota = found["items"].elements.first else { return }
       let used = try await usage(QuotaView(quota), context)
       let isNew = quota["status"]["hard"] != quota["spec"]["hard"]

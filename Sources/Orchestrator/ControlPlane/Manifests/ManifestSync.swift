@@ -106,7 +106,9 @@ struct ManifestSync: Sendable {
   private static func find(
     _ type: ResourceType, namespace: String, name: String, _ client: APIClient
   ) async throws -> Value? {
-    try await client.find(type, namespace: PercentEncoding.encode(namespace), name: PercentEncoding.encode(name))
+    // A record may list an object that was refused for its name, which must not block the pruning of the others.
+    guard (try? type.url(namespace: namespace, name: name).target()) != nil else { return nil }
+    return try await client.find(type, namespace: namespace, name: name)
   }
 
   // MARK: Applying
@@ -150,7 +152,7 @@ struct ManifestSync: Sendable {
     value["metadata"]["labels"][ManifestRecord.label] = Value(ManifestRecord.name(ofFile: file))
     if !type.isNamespaced { value["metadata"].remove("namespace") }
     let result = try await client.apply(
-      type, namespace: PercentEncoding.encode(reference.namespace), name: PercentEncoding.encode(reference.name), value,
+      type, namespace: reference.namespace, name: reference.name, value,
       manager: Self.fieldManager)
     applied[reference] = Applied(result, of: type)
     if result["metadata"]["resourceVersion"] != live?["metadata"]["resourceVersion"] { changed += 1 }
@@ -170,8 +172,7 @@ struct ManifestSync: Sendable {
   /// - Returns: nil where the API server doesn't serve the kind.
   private mutating func resourceType(of kind: GroupVersionKind) async throws -> ResourceType? {
     if resources[kind.apiVersion] == nil {
-      let root = kind.group.isEmpty ? "/api" : "/apis/\(PercentEncoding.encode(kind.group))"
-      let (status, text) = try await client.text("\(root)/\(PercentEncoding.encode(kind.version))")
+      let (status, text) = try await client.text(URLPath(kind.groupVersion).target())
       guard status == 200 || status == 404 else {
         throw StatusError(code: status, reason: .unknown, message: "discovery of \(kind.apiVersion) answers \(status)")
       }
@@ -217,7 +218,7 @@ struct ManifestSync: Sendable {
     try await checkRecord()
     do {
       try await client.delete(
-        type, namespace: PercentEncoding.encode(reference.namespace), name: PercentEncoding.encode(reference.name),
+        type, namespace: reference.namespace, name: reference.name,
         uid: live["metadata"]["uid"].string, propagation: "Background")
       pruned += 1
     } catch let error as StatusError where error.code == 404 {

@@ -56,6 +56,8 @@ async function fetchPatiently(address, options) {
 
 /** Sends a request to `/ui` + `path`. Resolves to the response where it is a success. */
 export async function send(path, { method = 'GET', query, body, type, accept, signal, creates } = {}) {
+  // A browser resolves dots even when they are escaped, and an empty name would address the whole collection.
+  if (/\/\.{0,2}(\/|$)|%2F|%25/.test(path)) throw new ApiError(400, 'No object can have this name.');
   const headers = { 'Martlet-Key': sessionKey() ?? 'none', Accept: accept ?? 'application/json, */*' };
   if (body !== undefined) headers['Content-Type'] = type ?? 'application/json';
   const own = { pretty: 'false', fieldManager: (creates || ['PUT', 'PATCH'].includes(method)) && 'martlet-ui' };

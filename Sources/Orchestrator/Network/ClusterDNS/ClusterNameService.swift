@@ -84,7 +84,7 @@ public final class ClusterNameService: Sendable {
   /// Node.
   public func run(nodeName: String, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
     let (addresses, sink) = AsyncStream.makeStream(of: IPAddress.self, bufferingPolicy: .bufferingNewest(1))
-    let nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(nodeName)", log: logger)
+    let nodes = Informer(.nodes, client: client, fieldSelector: FieldSelector.text(name: nodeName), log: logger)
     nodes.addHandler { change in
       // Keep serving if the Node is deleted, because its pods still query the same address.
       if let block = CIDR.assigned(to: change.object), block.size > 2 { sink.yield(block[1]) }

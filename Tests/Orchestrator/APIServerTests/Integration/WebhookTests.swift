@@ -324,12 +324,10 @@ struct WebhookTests {
       try await client.create(
         .validatingWebhooks, ["metadata": ["name": "v"], "webhooks": [webhook.entry(about: ["pods/*"])]])
       try await client.create(
-        .pods, namespace: "default", ["target": ["kind": "Node", "name": "node-1"]], name: "web",
-        subresource: "binding")
-      let connection = try await refusal {
-        _ = try await client.get(.pods, namespace: "default", name: "web", subresource: "exec?command=id&stdout=1")
-      }
-      #expect(connection.message.hasPrefix("admission webhook"))
+        .pods, namespace: "default", ["metadata": ["name": "web"], "target": ["kind": "Node", "name": "node-1"]],
+        name: "web", subresource: "binding")
+      let connection = try await client.text("/api/v1/namespaces/default/pods/web/exec?command=id&stdout=1")
+      #expect(connection.status == 400 && connection.text.contains("admission webhook"))
       #expect(
         webhook.requests.last?["object"]
           == ["kind": "PodExecOptions", "apiVersion": "v1", "stdout": true, "command": ["id"]])

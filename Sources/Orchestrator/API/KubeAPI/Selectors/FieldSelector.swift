@@ -28,10 +28,24 @@ public struct FieldSelector: Sendable, Equatable {
     self.requirements = requirements
   }
 
+  /// The text of a selector for objects whose field has exactly this value, whatever the value contains.
+  public static func text(_ field: String, is value: String) -> String { "\(field)=\(escaped(value))" }
+
+  /// The text of a selector for the object of this name.
+  public static func text(name: String) -> String { text("metadata.name", is: name) }
+
+  private static func escaped(_ value: String) -> String {
+    value.unicodeScalars.reduce(into: "") { text, character in
+      if character == "\\" || character == "," || character == "=" { text += "\\" }
+      text.unicodeScalars.append(character)
+    }
+  }
+
+  /// The parser reads scalars, because a separator and a combining mark after it are one `Character`.
   private static func terms(of text: String) -> [String] {
     var terms = [""]
     var isEscaped = false
-    for character in text {
+    for character in text.unicodeScalars {
       if isEscaped {
         terms[terms.count - 1] += "\\\(character)"
         isEscaped = false
@@ -40,7 +54,7 @@ public struct FieldSelector: Sendable, Equatable {
       } else if character == "," {
         terms.append("")
       } else {
-        terms[terms.count - 1].append(character)
+        terms[terms.count - 1].unicodeScalars.append(character)
       }
     }
     if isEscaped { terms[terms.count - 1].append("\\") }
@@ -48,7 +62,7 @@ public struct FieldSelector: Sendable, Equatable {
   }
 
   private static func requirement(_ term: String) -> Requirement? {
-    var rest = term[...]
+    var rest = term[...].unicodeScalars
     var field = ""
     while let character = rest.first {
       if character == "=" {
@@ -56,31 +70,31 @@ public struct FieldSelector: Sendable, Equatable {
         if rest.first == "=" { rest.removeFirst() }
         return unescaped(rest).map { Requirement(field: field, value: $0, isEqual: true) }
       }
-      if rest.hasPrefix("!=") {
+      if rest.starts(with: "!=".unicodeScalars) {
         rest.removeFirst(2)
         return unescaped(rest).map { Requirement(field: field, value: $0, isEqual: false) }
       }
-      field.append(character)
+      field.unicodeScalars.append(character)
       rest.removeFirst()
     }
     return nil
   }
 
   /// Only separators may be escaped; nil for what isn't a value.
-  private static func unescaped(_ text: Substring) -> String? {
+  private static func unescaped(_ text: Substring.UnicodeScalarView) -> String? {
     var result = ""
     var isEscaped = false
     for character in text {
       if isEscaped {
         guard character == "\\" || character == "," || character == "=" else { return nil }
-        result.append(character)
+        result.unicodeScalars.append(character)
         isEscaped = false
       } else if character == "\\" {
         isEscaped = true
       } else if character == "=" {
         return nil
       } else {
-        result.append(character)
+        result.unicodeScalars.append(character)
       }
     }
     return isEscaped ? nil : result
@@ -101,12 +115,6 @@ public struct FieldSelector: Sendable, Equatable {
 
 extension FieldSelector: CustomStringConvertible {
   public var description: String {
-    requirements.map { requirement in
-      let value = requirement.value.reduce(into: "") { text, character in
-        if character == "\\" || character == "," || character == "=" { text += "\\" }
-        text.append(character)
-      }
-      return "\(requirement.field)\(requirement.isEqual ? "=" : "!=")\(value)"
-    }.joined(separator: ",")
+    requirements.map { "\($0.field)\($0.isEqual ? "=" : "!=")\(Self.escaped($0.value))" }.joined(separator: ",")
   }
 }

@@ -5,20 +5,30 @@ public enum PercentEncoding {
 
   /// - Parameter others: characters that stay as they are, too.
   public static func encode(_ text: String, keeping others: String) -> String {
+    if text.utf8.allSatisfy(isUnreserved) { return text }
     let digits = Array("0123456789ABCDEF".utf8)
     var bytes: [UInt8] = []
     for byte in text.utf8 {
-      switch byte {
-      case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-        UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "."),
-        UInt8(ascii: "_"), UInt8(ascii: "~"):
+      if isUnreserved(byte) || others.utf8.contains(byte) {
         bytes.append(byte)
-      case _ where others.utf8.contains(byte): bytes.append(byte)
-      default:
+      } else {
         bytes += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
       }
     }
     return String(decoding: bytes, as: UTF8.self)
+  }
+
+  /// Escapes only what no URL may contain, such as `{` and `"`, in a path or query that is passed on.
+  public static func encodeForbidden(in target: String) -> String { encode(target, keeping: "%:/?[]@!$&'()*+,;=") }
+
+  private static func isUnreserved(_ byte: UInt8) -> Bool {
+    switch byte {
+    case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+      UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "."),
+      UInt8(ascii: "_"), UInt8(ascii: "~"):
+      true
+    default: false
+    }
   }
 
   /// The text with characters in the place of escapes; nil where one is none.
@@ -28,7 +38,7 @@ public enum PercentEncoding {
     while let byte = rest.popFirst() {
       if byte == UInt8(ascii: "%") {
         let digits = String(decoding: rest.prefix(2), as: UTF8.self)
-        guard digits.utf8.count == 2, digits.first != "+", let code = UInt8(digits, radix: 16)
+        guard digits.utf8.count == 2, digits.allSatisfy(\.isHexDigit), let code = UInt8(digits, radix: 16)
         else {
           return nil
         }

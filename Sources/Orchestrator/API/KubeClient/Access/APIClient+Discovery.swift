@@ -4,7 +4,7 @@ import KubeAPI
 extension APIClient {
   /// Whether the API server has a kind. Asks until a server answers; false when the task is cancelled.
   public func serves(_ type: ResourceType) async -> Bool {
-    let groupVersion = String(type.path().dropLast(type.plural.count + 1))
+    guard let groupVersion: String = try? URLPath(type.kind.groupVersion).target() else { return false }
     var backoff = Backoff(first: .milliseconds(100), last: .seconds(5))
     while !Task.isCancelled {
       let answer = try? await text(groupVersion)

@@ -8,7 +8,8 @@ import Synchronization
 
 /// Talks to an API server: objects in, objects out, errors as `StatusError`.
 ///
-/// Objects come without `metadata.managedFields`, which no component reads.
+/// Objects come without `metadata.managedFields`, which no component reads. Names are passed unescaped. A name that no
+/// path can hold (see ``URLPath``) fails with 400 before anything is sent.
 ///
 /// Requests that the server may have processed before the connection broke are not repeated here, for only
 /// the caller knows whether twice does harm; reads are, once. Of several servers it asks one until that fails.
@@ -107,9 +108,8 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String? = nil, name: String, subresource: String? = nil,
     resourceVersion: String? = nil
   ) async throws -> Value {
-    let query = Self.query(resourceVersion.map { [("resourceVersion", $0)] } ?? [])
-    return try await call(
-      "GET", type.path(namespace: namespace, name: name, subresource: subresource) + query)
+    let query: [(String, String)] = resourceVersion.map { [("resourceVersion", $0)] } ?? []
+    return try await call("GET", type.url(namespace: namespace, name: name, subresource: subresource).target(query))
   }
 
   /// A list object; `metadata.resourceVersion` is where a watch goes on from.
@@ -118,10 +118,10 @@ public final class APIClient: Sendable {
     fieldSelector: String = "", resourceVersion: String? = nil
   ) async throws -> Value {
     let query = Self.selectors(labelSelector, fieldSelector)
-    let path = type.path(namespace: namespace)
+    let path: URLPath = type.url(namespace: namespace)
     do {
       let version = resourceVersion.map { [("resourceVersion", $0)] } ?? []
-      return try await call("GET", path + Self.query(query + version), objects: .list)
+      return try await call("GET", path.target(query + version), objects: .list)
     } catch let error as HTTPClientError where error.code == .tooLarge {
       return try await pages(path, query)
     }
@@ -155,7 +155,8 @@ public final class APIClient: Sendable {
   package func listDependents(of uid: String, _ type: ResourceType, namespace: String?) async throws -> [AnyObjectView]
   {
     var found: [AnyObjectView] = []
-    _ = try await list(type, at: type.path(namespace: namespace) + "?\(Self.unconvertedParameter)=1", .metadataList) {
+    let target: String = try type.url(namespace: namespace).target([(Self.unconvertedParameter, "1")])
+    _ = try await list(type, at: target, .metadataList) {
       if AnyObjectView($0).ownerReferences.contains(where: { $0.uid == uid }) { found.append(AnyObjectView($0)) }
     }
     return found
@@ -168,8 +169,8 @@ public final class APIClient: Sendable {
     _ type: ResourceType, namespace: String?, labelSelector: String, fieldSelector: String, answer: Answer = .object,
     item: (Value) -> Void
   ) async throws -> Value {
-    let query: String = Self.query(Self.selectors(labelSelector, fieldSelector))
-    return try await list(type, at: type.path(namespace: namespace) + query, answer, item: item)
+    let target: String = try type.url(namespace: namespace).target(Self.selectors(labelSelector, fieldSelector))
+    return try await list(type, at: target, answer, item: item)
   }
 
   private func list(_ type: ResourceType, at target: String, _ answer: Answer, item: (Value) -> Void) async throws
@@ -188,13 +189,13 @@ public final class APIClient: Sendable {
   }
 
   /// A list that is too large for one answer.
-  private func pages(_ path: String, _ query: [(String, String)]) async throws -> Value {
+  private func pages(_ path: URLPath, _ query: [(String, String)]) async throws -> Value {
     var whole: Value = .null
     var items: [Value] = []
     var next = ""
     repeat {
       let place = [("limit", "\(Limits.pageObjects)")] + (next.isEmpty ? [] : [("continue", next)])
-      let page = try await call("GET", path + Self.query(query + place), objects: .list)
+      let page = try await call("GET", path.target(query + place), objects: .list)
       items += page["items"].elements
       next = page["metadata"]["continue"].string ?? ""
       if whole.isNull { whole = page }
@@ -215,7 +216,7 @@ public final class APIClient: Sendable {
       ("timeoutSeconds", "\(timeoutSeconds)"),
     ]
     let response = try await send(
-      "GET", type.path(namespace: namespace) + Self.query(query + Self.selectors(labelSelector, fieldSelector)),
+      "GET", type.url(namespace: namespace).target(query + Self.selectors(labelSelector, fieldSelector)),
       isRepeatable: true)
     guard response.status == 200 else { throw try await Self.error(of: response) }
     return WatchStream(response.body, cache: cache(for: type))
@@ -254,10 +255,7 @@ public final class APIClient: Sendable {
   ) async throws -> Value {
     // Subresources and reviews store no new object.
     if name == nil, !object["metadata"].isEmpty { Recheck.request() }
-    let path =
-      if let name { type.path(namespace: namespace, name: name, subresource: subresource) } else {
-        type.path(namespace: namespace)
-      }
+    let path: String = try type.url(namespace: namespace, name: name, subresource: subresource).target()
     return try await call("POST", path, body: object.json, accept: answer, cache: cache(for: type))
   }
 
@@ -268,10 +266,7 @@ public final class APIClient: Sendable {
   ) async throws -> Value {
     let key = ObjectKey(object)
     return try await call(
-      "PUT",
-      type.path(
-        namespace: type.isNamespaced ? key.namespace : nil, name: key.name,
-        subresource: subresource), body: object.json)
+      "PUT", type.url(namespace: key.namespace, name: key.name, subresource: subresource).target(), body: object.json)
   }
 
   @discardableResult
@@ -280,7 +275,7 @@ public final class APIClient: Sendable {
     subresource: String? = nil
   ) async throws -> Value {
     try await call(
-      "PATCH", type.path(namespace: namespace, name: name, subresource: subresource),
+      "PATCH", type.url(namespace: namespace, name: name, subresource: subresource).target(),
       body: patch.json, contentType: kind.rawValue, cache: cache(for: type))
   }
 
@@ -289,9 +284,9 @@ public final class APIClient: Sendable {
   public func apply(
     _ type: ResourceType, namespace: String? = nil, name: String, _ object: Value, manager: String
   ) async throws -> Value {
-    let query = Self.query([("fieldManager", manager), ("force", "true")])
+    let query: [(String, String)] = [("fieldManager", manager), ("force", "true")]
     return try await call(
-      "PATCH", type.path(namespace: namespace, name: name) + query, body: object.json,
+      "PATCH", type.url(namespace: namespace, name: name).target(query), body: object.json,
       contentType: "application/apply-patch+yaml")
   }
 
@@ -312,8 +307,11 @@ public final class APIClient: Sendable {
     if let uid { preconditions.set("uid", to: Value(uid)) }
     if let resourceVersion { preconditions.set("resourceVersion", to: Value(resourceVersion)) }
     if !preconditions.isEmpty { options.set("preconditions", to: preconditions) }
-    return try await call(
-      "DELETE", type.path(namespace: namespace, name: name), body: options.json)
+    let path: URLPath = type.url(namespace: namespace, name: name)
+    // Earlier releases stored names in which a combining mark hid a `/` or `%`. Such an object must not keep its
+    // namespace from ending, and the uid protects every other object.
+    let mayBeStored: Bool = uid?.isEmpty == false && !name.utf8.allSatisfy { $0 < 0x80 }
+    return try await call("DELETE", mayBeStored ? path.text : path.target(), body: options.json)
   }
 
   /// Deletes an object in the version that the caller has judged. One that is gone already is no error.
@@ -386,10 +384,5 @@ public final class APIClient: Sendable {
 
   private static func selectors(_ labels: String, _ fields: String) -> [(String, String)] {
     [("labelSelector", labels), ("fieldSelector", fields)].filter { !$0.1.isEmpty }
-  }
-
-  private static func query(_ items: [(String, String)]) -> String {
-    guard !items.isEmpty else { return "" }
-    return "?" + items.map { "\($0)=\(PercentEncoding.encode($1))" }.joined(separator: "&")
   }
 }

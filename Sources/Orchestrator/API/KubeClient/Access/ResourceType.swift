@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// A kind of object as a client addresses it.
 public struct ResourceType: Sendable, Hashable {
@@ -99,16 +100,25 @@ public struct ResourceType: Sendable, Hashable {
     isNamespaced: true)
 
   /// The path of the collection, in one namespace or (nil) in all.
-  public func path(namespace: String? = nil) -> String {
-    let version = kind.groupVersion
-    let root = version.group.isEmpty ? "/api/\(version.version)" : "/apis/\(version.apiVersion)"
-    guard isNamespaced, let namespace else { return "\(root)/\(plural)" }
-    return "\(root)/namespaces/\(namespace)/\(plural)"
-  }
+  public func path(namespace: String? = nil) -> String { url(namespace: namespace).text }
 
   /// The path of one object, or of one of its subresources.
   public func path(namespace: String?, name: String, subresource: String? = nil) -> String {
-    path(namespace: namespace) + "/" + name + (subresource.map { "/" + $0 } ?? "")
+    url(namespace: namespace, name: name, subresource: subresource).text
+  }
+
+  /// Either path in the form for requests, which refuses names that would address something else.
+  public func url(namespace: String?, name: String? = nil, subresource: String? = nil) -> URLPath {
+    var path: URLPath = URLPath(kind.groupVersion)
+    if isNamespaced, let namespace {
+      path.append("namespaces")
+      path.append(namespace, as: "namespace")
+    }
+    path.append(plural, as: "resource")
+    guard let name else { return path }
+    path.append(name, as: "resource name")
+    if let subresource { path.append(subresource, as: "subresource") }
+    return path
   }
 }
 
@@ -125,6 +135,11 @@ public struct ObjectKey: Sendable, Hashable, Comparable, CustomStringConvertible
   public init(_ object: Value) {
     namespace = object["metadata"]["namespace"].string ?? ""
     name = object["metadata"]["name"].string ?? ""
+  }
+
+  /// Two Roles' names may differ only in their Unicode normalization. Namespaces are ASCII.
+  public static func == (left: ObjectKey, right: ObjectKey) -> Bool {
+    left.name.hasSameBytes(as: right.name) && left.namespace == right.namespace
   }
 
   public static func < (left: ObjectKey, right: ObjectKey) -> Bool {

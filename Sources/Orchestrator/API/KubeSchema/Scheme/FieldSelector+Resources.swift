@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 extension FieldSelector {
   /// Checks that `resource` can be selected by these fields.
@@ -18,7 +19,7 @@ extension FieldSelector {
   public func matches(_ object: Value, of resource: ResourceDefinition) -> Bool {
     requirements.allSatisfy { requirement in
       guard let field = resource.selectableField(requirement.field) else { return false }
-      return (field.value(in: object) == requirement.value) == requirement.isEqual
+      return field.value(in: object).hasSameBytes(as: requirement.value) == requirement.isEqual
     }
   }
 }

@@ -2,7 +2,8 @@ import KubeAPI
 
 /// What holds for the metadata of every object.
 package enum MetadataValidation {
-  static func validate(_ object: Value, resource: ResourceDefinition) -> [FieldError] {
+  /// - Parameter isNew: false in an update, where a name that an earlier release accepted stays valid.
+  static func validate(_ object: Value, resource: ResourceDefinition, isNew: Bool = true) -> [FieldError] {
     let metadata = object["metadata"]
     let path = FieldPath("metadata")
     var errors: [FieldError] = []
@@ -15,7 +16,7 @@ package enum MetadataValidation {
     let name = metadata["name"].string ?? ""
     if name.isEmpty {
       errors.append(.required(path.child("name"), "name or generateName is required"))
-    } else {
+    } else if isNew {
       errors += resource.strategy.nameProblems(name, isPrefix: false).map {
         .invalid(path.child("name"), metadata["name"], $0)
       }
@@ -162,10 +163,7 @@ extension Names {
   }
 
   /// What is wrong with a name that only has to fit into a path: `system:node` is one.
-  package static func pathSegmentProblems(_ name: String) -> [String] {
-    if name == "." || name == ".." { return ["may not be '\(name)'"] }
-    return ["/", "%"].filter { name.contains($0) }.map { "may not contain '\($0)'" }
-  }
+  package static func pathSegmentProblems(_ name: String) -> [String] { URLPath.problems(ofSegment: name) }
 
   /// What is wrong with the name of a kind: one text at most.
   package static func kindProblems(_ kind: String) -> [String] {

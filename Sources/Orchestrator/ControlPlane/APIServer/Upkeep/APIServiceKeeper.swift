@@ -180,7 +180,7 @@ struct APIServiceKeeper: Sendable {
     of version: GroupVersion, at address: ExtensionAddress
   ) async -> APIServiceView.Availability {
     let place = address.service.map { "\($0.name) in \(quoted($0.namespace))" } ?? ""
-    let path = "/apis/\(version.apiVersion)"
+    let path: String = URLPath(version).text
     let url = (address.target?.origin ?? "") + path
     let request = OutgoingRequest(
       method: "GET", target: path,

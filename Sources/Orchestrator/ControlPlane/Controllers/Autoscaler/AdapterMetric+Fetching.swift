@@ -49,13 +49,11 @@ extension AdapterMetric {
       var query = [(kind == .external ? "labelSelector" : "metricLabelSelector", selector)]
       if kind == .pods { query.insert(("labelSelector", pods), at: 0) }
       let version = kind == .external ? "v1beta1" : try await Self.customVersion(context)
-      let segments = ["apis", "\(api).metrics.k8s.io", version, "namespaces", namespace] + (try subject(context))
+      var path: URLPath = URLPath("apis", "\(api).metrics.k8s.io", version, "namespaces", namespace)
+      for segment in try subject(context) { path.append(segment) }
       // The Go client treats an external metric's name as a resource name and lowercases it. Adapters expect that.
-      let path = (segments + [kind == .external ? name.lowercased() : name])
-        .map { "/" + PercentEncoding.encode($0, keeping: "*:") }.joined()
-      let parameters = query.filter { !$0.1.isEmpty }.map { "\($0.0)=\(PercentEncoding.encode($0.1))" }
-      let target = parameters.isEmpty ? path : "\(path)?\(parameters.joined(separator: "&"))"
-      let (status, text) = try await context.client.text(target)
+      path.append(kind == .external ? name.lowercased() : name, as: "metric name")
+      let (status, text) = try await context.client.text(path.target(query.filter { !$0.1.isEmpty }))
       let body = (try? Value(json: text)) ?? .null
       if status == 200, body.object != nil { return .success(body["items"].elements) }
       let message = body["message"].string ?? "the server answered \(status): \(text.trimmed)"

@@ -63,7 +63,7 @@ struct AutoscalerController: Sendable {
         try await context.client.update(target, scale, subresource: "scale")
         memory.with(key) { $0.note(change: replicas - before, at: .now) }
       }
-    } catch let error as StatusError where error.code == 404 {
+    } catch let error as StatusError where error.code == 404 || error.code == 400 {
       plan = .unscalable(autoscaler, error.message, now: .now)
     } catch let error as AutoscalerFailure {
       plan = .unscalable(autoscaler, error.message, now: .now)

@@ -63,7 +63,10 @@ struct DeviceTaintController: Sendable {
     // The caches may lag: the taint may have been removed, or the claim may have different devices by now.
     guard !pods.isEmpty, try await context.isCurrent(claim, .resourceClaims) else { return }
     var current: [Value] = []
-    for selector in Set(cached.map { "spec.driver=\($0.driver),spec.nodeName=\($0.nodeName)" }).sorted() {
+    let selectors: [String] = cached.map {
+      FieldSelector.text("spec.driver", is: $0.driver) + "," + FieldSelector.text("spec.nodeName", is: $0.nodeName)
+    }
+    for selector in Set(selectors).sorted() {
       current += try await context.client.list(.resourceSlices, fieldSelector: selector)["items"].elements
     }
     guard Self.secondsLeft(claim, slices: current.map(ResourceSliceView.init), now: .now) == 0 else {

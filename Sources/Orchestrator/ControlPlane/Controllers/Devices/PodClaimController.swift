@@ -102,7 +102,7 @@ struct PodClaimController: Sendable {
   /// Kubernetes' roles allow only a list, and only as the controller manager's own user.
   private func template(_ name: String, in namespace: String) async throws -> Value {
     let found: Value = try await context.ownClient.list(
-      .resourceClaimTemplates, namespace: namespace, fieldSelector: "metadata.name=\(name)")
+      .resourceClaimTemplates, namespace: namespace, fieldSelector: FieldSelector.text(name: name))
     guard let template: Value = found["items"].elements.first else {
       throw Obstacle(description: "resource claim template \"\(name)\": not found")
     }

@@ -91,7 +91,7 @@ struct PodCIDRController: Sendable {
     } catch let error as StatusError where [404, 409, 422].contains(error.code) {
       // The node is gone, or already has a pod CIDR: it set its own meanwhile, or an earlier attempt succeeded but its
       // response was lost. Record that CIDR as taken, because the cache doesn't show it yet.
-      let now = try await context.client.list(.nodes, fieldSelector: "metadata.name=\(key.name)")["items"][0]
+      let now = try await context.client.list(.nodes, fieldSelector: FieldSelector.text(name: key.name))["items"][0]
       given.note(CIDR.allAssigned(to: now), key.name)
     }
   }

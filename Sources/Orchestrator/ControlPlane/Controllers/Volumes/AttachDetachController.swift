@@ -250,7 +250,7 @@ final class AttachDetachController: Sendable {
       context.informer(.volumes).get(name: volume) == nil
     else { return }
     // The controller's role may list volumes, but not get one.
-    let current: Value = try await context.client.list(.volumes, fieldSelector: "metadata.name=\(volume)")
+    let current: Value = try await context.client.list(.volumes, fieldSelector: FieldSelector.text(name: volume))
     guard current["items"].elements.isEmpty else { return Recheck.request() }
     try await context.client.delete(.volumeAttachments, unchanged: attachment)
   }

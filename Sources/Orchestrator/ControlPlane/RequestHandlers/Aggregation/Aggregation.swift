@@ -103,7 +103,7 @@ package final class Aggregation: Sendable {
 
   static func forwarded(_ request: HTTPRequest, of user: UserInfo) -> OutgoingRequest {
     let path = "/" + request.target.segments.map(PercentEncoding.encode).joined(separator: "/")
-    let query = request.target.rawQuery
+    let query: String = PercentEncoding.encodeForbidden(in: request.target.rawQuery)
     var headers = request.fields.fields.map { (name: $0.name.lowercased(), value: $0.value) }
     headers.removeAll {
       ownFields.contains($0.name) || $0.name.hasPrefix("x-remote-")

@@ -153,7 +153,7 @@ package struct ListOptions: Sendable {
           case "metadata.namespace": object.namespace
           default: object.fields[resource?.indexedName(of: requirement.field) ?? requirement.field] ?? ""
           }
-        return (value == requirement.value) == requirement.isEqual
+        return value.hasSameBytes(as: requirement.value) == requirement.isEqual
       }
   }
 

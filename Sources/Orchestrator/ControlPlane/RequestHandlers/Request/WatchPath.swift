@@ -1,4 +1,5 @@
 import HTTPServer
+import KubeAPI
 
 /// Paths by which one watched before there was `?watch=true`. Some clients still do.
 ///
@@ -14,14 +15,14 @@ extension RequestTarget {
     let place = segments.first == "api" ? 2 : 3
     guard ["api", "apis"].contains(segments.first), segments.count > place + 1, segments[place] == "watch"
     else { return self }
-    var parts = rawPath.split(separator: "/")
+    var parts: [String] = segments
     parts.remove(at: place)
     var query = "watch=true"
     // `namespaces/ns/pods/p` and `nodes/n`: what comes in pairs ends with a name.
     if (parts.count - place).isMultiple(of: 2) {
-      query += "&fieldSelector=metadata.name%3D\(parts.removeLast())"
+      query += "&fieldSelector=" + PercentEncoding.encode(FieldSelector.text(name: parts.removeLast()))
     }
-    let path = "/" + parts.joined(separator: "/")
+    let path: String = parts.reduce(into: URLPath()) { $0.append($1) }.text
     return RequestTarget("\(path)?\(query)&\(rawQuery)") ?? self
   }
 }

@@ -55,7 +55,7 @@ public final class PolicyEnforcer: Sendable {
     self.log = log
     events = EventRecorder(client: client, component: "network-policy-controller", host: nodeName, log: log)
     policies = Informer(Self.networkPolicies, client: client, log: log)
-    nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(nodeName)", log: log)
+    nodes = Informer(.nodes, client: client, fieldSelector: FieldSelector.text(name: nodeName), log: log)
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 

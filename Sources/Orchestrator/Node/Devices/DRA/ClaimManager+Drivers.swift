@@ -64,7 +64,8 @@ extension ClaimManager: PluginHandler {
 
   private func slices() async throws -> [ResourceSliceView] {
     do {
-      let list: Value = try await client.list(.resourceSlices, fieldSelector: "spec.nodeName=\(nodeName)")
+      let selector: String = FieldSelector.text("spec.nodeName", is: nodeName)
+      let list: Value = try await client.list(.resourceSlices, fieldSelector: selector)
       return list["items"].elements.map(ResourceSliceView.init)
     } catch let error as StatusError where error.code == 404 {
       return []

@@ -55,7 +55,8 @@ public enum RuntimeChoice {
     guard !running.isEmpty else { return }
     let reason: String
     do {
-      let left = try await client.list(.pods, fieldSelector: "spec.nodeName=\(node)")["items"].elements.filter { pod in
+      let selector: String = FieldSelector.text("spec.nodeName", is: node)
+      let left = try await client.list(.pods, fieldSelector: selector)["items"].elements.filter { pod in
         running.contains(PodView(pod).uid)
           && !pod["metadata"]["ownerReferences"].elements.contains { $0["kind"] == "DaemonSet" }
       }

@@ -25,7 +25,7 @@ struct NodeOrderWatcher: Sendable {
 
   /// Returns when the task is cancelled.
   func run() async {
-    let informer = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(nodeName)", log: logger)
+    let informer = Informer(.nodes, client: client, fieldSelector: FieldSelector.text(name: nodeName), log: logger)
     let (changes, change) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     informer.addHandler { _ in change.yield() }
     async let watching: Void = informer.run()

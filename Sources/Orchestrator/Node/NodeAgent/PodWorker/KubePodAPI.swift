@@ -141,6 +141,8 @@ final class KubePodAPI: PodAPI {
   private func find(
     _ type: ResourceType, _ namespace: String?, _ name: String, kind: String
   ) async throws -> Value? {
+    // The API takes any text in some references. A pod starts without a pull secret named `shop/registry`.
+    guard URLPath.canAddress(name) else { return nil }
     var object: Value? = try await client.find(type, namespace: namespace, name: name)
     object?.setDefault("kind", to: Value(kind))
     return object

@@ -145,8 +145,8 @@ struct HandlerRunner: Sendable {
     for (index, byte) in bytes.enumerated() {
       isQuery = isQuery || byte == UInt8(ascii: "?")
       let hexDigits = bytes.dropFirst(index + 1).prefix(2).count { Character(Unicode.Scalar($0)).isHexDigit }
-      let isUnfitForPath = byte == UInt8(ascii: "%") ? hexDigits < 2 : "\"<>\\^`{|}".utf8.contains(byte)
-      if byte <= 0x20 || byte >= 0x7F || isUnfitForPath && !isQuery {
+      let isUnfit: Bool = byte == UInt8(ascii: "%") ? hexDigits < 2 && !isQuery : "\"<>\\^`{|}".utf8.contains(byte)
+      if byte <= 0x20 || byte >= 0x7F || isUnfit {
         target += (byte < 0x10 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
       } else {
         target.unicodeScalars.append(Unicode.Scalar(byte))

@@ -60,7 +60,7 @@ final class ReferencedObjects: Sendable {
   private func watch(_ reference: ObjectReference) -> Task<Void, Never> {
     let informer = Informer(
       reference.kind == .secret ? .secrets : .configMaps, client: client,
-      namespace: reference.namespace, fieldSelector: "metadata.name=\(reference.name)", log: log)
+      namespace: reference.namespace, fieldSelector: FieldSelector.text(name: reference.name), log: log)
     informer.addHandler { [weak self] _ in
       let followers = self?.entries.withLock { $0[reference]?.followers.values.map(\.self) } ?? []
       for changed in followers { changed() }
