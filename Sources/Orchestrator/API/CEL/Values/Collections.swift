@@ -1,3 +1,5 @@
+import Primitives
+
 /// A list that an expression made.
 struct PlainList: DatumList {
   let all: [Datum]
@@ -53,14 +55,14 @@ public struct ObjectLiteral: DatumMap {
 /// What maps find members by: numbers of different types are the same key where they are equal.
 private enum MapKey: Hashable {
   case bool(Bool)
-  case string(String)
+  case string(ExactString)
   case int(Int64)
   case uint(UInt64)
 
   init?(_ datum: Datum) {
     switch datum {
     case .bool(let flag): self = .bool(flag)
-    case .string(let text): self = .string(text)
+    case .string(let text): self = .string(ExactString(text))
     case .int(let number): self = .int(number)
     case .uint(let number): self = Int64(exactly: number).map(Self.int) ?? .uint(number)
     case .double(let number):

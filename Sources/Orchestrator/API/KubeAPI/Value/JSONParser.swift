@@ -1,3 +1,5 @@
+import Primitives
+
 /// A recursive-descent parser over borrowed bytes.
 ///
 /// Members and elements of what is still open lie on two stacks that all nesting shares. An object or array is
@@ -116,7 +118,7 @@ struct JSONParser {
     }
     let base = members.count
     // Where each key is, once there are many.
-    var index: [String: Int] = [:]
+    var index: [ExactString: Int] = [:]
     while true {
       skipSpace()
       guard position < bytes.count else { throw truncated() }
@@ -189,13 +191,13 @@ struct JSONParser {
   }
 
   /// Where on the stack the open object's member `key` is.
-  private func find(_ key: String, from base: Int, _ index: inout [String: Int]) -> Int? {
+  private func find(_ key: String, from base: Int, _ index: inout [ExactString: Int]) -> Int? {
     guard members.count - base > Value.Limits.linearSearch else {
       return UnsafeBufferPointer(rebasing: members.all[base...]).position(of: key).map { base + $0 }
     }
     // Keys were added since the last look.
-    for place in (base + index.count)..<members.count { index[members.all[place].key] = place }
-    return index[key]
+    for place in (base + index.count)..<members.count { index[ExactString(members.all[place].key)] = place }
+    return index[ExactString(key)]
   }
 
   private mutating func parseArray() throws(JSONError) -> [Value] {

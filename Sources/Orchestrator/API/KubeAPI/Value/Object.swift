@@ -1,3 +1,5 @@
+import Primitives
+
 extension Value {
   /// The members of a JSON object, in the order in which they came, each key once.
   ///
@@ -17,7 +19,7 @@ extension Value {
     /// In order of insertion; no key twice.
     public private(set) var members: [Member]
     /// Where each key is in `members`; nil while there are at most `Limits.linearSearch`.
-    private var index: [String: Int]?
+    private var index: [ExactString: Int]?
 
     public init() {
       members = []
@@ -46,7 +48,7 @@ extension Value {
     public var keys: [String] { members.map(\.key) }
 
     func position(_ key: String) -> Int? {
-      if let index { return index[key] }
+      if let index { return index[ExactString(key)] }
       return members.withUnsafeBufferPointer { $0.position(of: key) }
     }
 
@@ -108,8 +110,8 @@ extension Value {
       if keys.count < 2 || index == nil {
         for key in keys { remove(key) }
       } else {
-        let gone = Set(keys)
-        removeAll { gone.contains($0.key) }
+        let gone = Set(keys.map { ExactString($0) })
+        removeAll { gone.contains(ExactString($0.key)) }
       }
     }
 
@@ -131,7 +133,7 @@ extension Value {
     public mutating func appendNew(_ key: String, _ value: Value) {
       members.append(Member(key: key, value: value))
       if index != nil {
-        index?[key] = members.count - 1
+        index?[ExactString(key)] = members.count - 1
       } else if members.count > Limits.linearSearch {
         rebuildIndex()
       }
@@ -155,9 +157,9 @@ extension Value {
         index = nil
         return
       }
-      var index: [String: Int] = [:]
+      var index: [ExactString: Int] = [:]
       index.reserveCapacity(members.count)
-      for (position, member) in members.enumerated() { index[member.key] = position }
+      for (position, member) in members.enumerated() { index[ExactString(member.key)] = position }
       self.index = index
     }
   }
@@ -169,7 +171,8 @@ extension UnsafeBufferPointer<Value.Object.Member> {
   func position(of key: String) -> Int? {
     let length = key.utf8.count
     for position in indices where self[position].key.utf8.count == length && self[position].key == key {
-      return position
+      // An ASCII key has no other spelling of the same length.
+      if key.utf8Span.isKnownASCII || key.hasSameBytes(as: self[position].key) { return position }
     }
     return nil
   }
@@ -184,7 +187,8 @@ extension Value.Object: Equatable {
       b.members.withUnsafeBufferPointer { others in
         if ones.baseAddress == others.baseAddress { return true }
         for index in ones.indices {
-          guard let position = ones[index].key == others[index].key ? index : b.position(ones[index].key),
+          guard
+            let position = ones[index].key.hasSameBytes(as: others[index].key) ? index : b.position(ones[index].key),
             ones[index].value == others[position].value
           else { return false }
         }

@@ -1,3 +1,5 @@
+import Primitives
+
 /// A JSON value as the API server, the controllers and the node agents hold it.
 ///
 /// Objects of the Kubernetes API are dynamic here: one `Value` per object, checked against schemas
@@ -13,7 +15,7 @@
 ///   Kubernetes.
 /// - Reading is total: `value["spec"]["replicas"].integer` is `nil` if any step is missing or of
 ///   another type. Writing makes the objects on the way: `value["metadata"]["labels"]["a"] = "b"`.
-/// - Equality ignores the order of keys and is exact otherwise (`1 != 1.0`).
+/// - Equality ignores the order of keys and is exact otherwise: `1 != 1.0`, and strings compare by their bytes.
 ///
 /// A value's nesting is bounded by the parser (`Limits.nestingDepth`), so the recursive functions
 /// over it (encoding, equality, patches, destruction) cannot exhaust a stack.
@@ -45,6 +47,21 @@ public enum Value: Sendable, Equatable {
     static let linearSearch = 32
     /// How many duplicate keys or unknown fields are listed before the rest is left out.
     public static let strictErrors = 100
+  }
+}
+
+extension Value {
+  public static func == (a: Value, b: Value) -> Bool {
+    switch (a, b) {
+    case (.null, .null): true
+    case (.bool(let a), .bool(let b)): a == b
+    case (.integer(let a), .integer(let b)): a == b
+    case (.double(let a), .double(let b)): a == b
+    case (.string(let a), .string(let b)): a.hasSameBytes(as: b)
+    case (.array(let a), .array(let b)): a == b
+    case (.object(let a), .object(let b)): a == b
+    default: false
+    }
   }
 }
 

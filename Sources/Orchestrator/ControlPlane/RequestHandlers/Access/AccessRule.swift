@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// Allows some verbs on some resources, or on some paths that are none; `*` is all of them.
 package struct AccessRule: Sendable, Equatable {
@@ -7,17 +8,17 @@ package struct AccessRule: Sendable, Equatable {
   /// `pods`, `pods/log`, `*/scale`.
   var resources: Set<String> = []
   /// Only objects of these names; empty for all.
-  var names: Set<String> = []
+  var names: Set<ExactString> = []
   /// `/healthz`, `/logs/*`.
-  var paths: Set<String> = []
+  var paths: Set<ExactString> = []
 
   /// Reads a rule of a role.
   package init(_ rule: Value) {
     verbs = Set(rule["verbs"].strings)
     groups = Set(rule["apiGroups"].strings)
     resources = Set(rule["resources"].strings)
-    names = Set(rule["resourceNames"].strings)
-    paths = Set(rule["nonResourceURLs"].strings)
+    names = Set(rule["resourceNames"].strings.map { ExactString($0) })
+    paths = Set(rule["nonResourceURLs"].strings.map { ExactString($0) })
   }
 
   init(
@@ -25,8 +26,8 @@ package struct AccessRule: Sendable, Equatable {
   ) {
     self.verbs = verbs
     self.resources = resources
-    self.names = names
-    self.paths = paths
+    self.names = Set(names.map { ExactString($0) })
+    self.paths = Set(paths.map { ExactString($0) })
   }
 
   /// What administrators of the cluster have.
@@ -42,10 +43,10 @@ package struct AccessRule: Sendable, Equatable {
       : allows(info.verb, path: info.path)
   }
 
-  /// - Parameter name: empty where the request names none, as a list does.
-  func allows(_ verb: String, _ group: String, _ resource: String, name: String) -> Bool {
+  /// - Parameter name: empty where the request names none, as a list does; nil to ask for all names.
+  func allows(_ verb: String, _ group: String, _ resource: String, name: String?) -> Bool {
     guard has(verb), groups.contains("*") || groups.contains(group),
-      names.isEmpty || names.contains(name)
+      names.isEmpty || name.map({ names.contains(ExactString($0)) }) == true
     else { return false }
     if resources.contains("*") || resources.contains(resource) { return true }
     guard let slash = resource.firstIndex(of: "/") else { return false }
@@ -54,7 +55,7 @@ package struct AccessRule: Sendable, Equatable {
 
   func allows(_ verb: String, path: String) -> Bool {
     has(verb)
-      && paths.contains { $0 == path || $0.last == "*" && path.hasPrefix($0.dropLast()) }
+      && paths.contains { $0.isPattern ? path.utf8.starts(with: $0.string.utf8.dropLast()) : $0 == ExactString(path) }
   }
 
   private func has(_ verb: String) -> Bool { verbs.contains("*") || verbs.contains(verb) }
@@ -62,10 +63,12 @@ package struct AccessRule: Sendable, Equatable {
   /// Whether others together allow whatever this one does.
   package func isCovered(by others: Index) -> Bool {
     verbs.allSatisfy { verb in
-      paths.allSatisfy { others.allows(verb, path: $0) }
+      paths.allSatisfy { others.allows(verb, path: $0.string) }
         && groups.allSatisfy { group in
           resources.allSatisfy { resource in
-            (names.isEmpty ? [""] : names).allSatisfy { others.allows(verb, group, resource, name: $0) }
+            names.isEmpty
+              ? others.allows(verb, group, resource, name: nil)
+              : names.allSatisfy { others.allows(verb, group, resource, name: $0.string) }
           }
         }
     }
@@ -75,26 +78,31 @@ package struct AccessRule: Sendable, Equatable {
   var value: Value {
     var value: Value = ["verbs": Value(verbs.sorted())]
     if !paths.isEmpty {
-      value["nonResourceURLs"] = Value(paths.sorted())
+      value["nonResourceURLs"] = Value(paths.map(\.string).sorted())
       return value
     }
     value["apiGroups"] = Value(groups.sorted())
     value["resources"] = Value(resources.sorted())
-    if !names.isEmpty { value["resourceNames"] = Value(names.sorted()) }
+    if !names.isEmpty { value["resourceNames"] = Value(names.map(\.string).sorted()) }
     return value
   }
 
   /// As Kubernetes shows it where it may not be given.
   var description: String {
-    func list(_ name: String, _ items: Set<String>) -> String? {
+    func list(_ name: String, _ items: some Collection<String>) -> String? {
       items.isEmpty ? nil : "\(name):[\(items.sorted().map(quoted).joined(separator: " "))]"
     }
     let parts = [
-      list("APIGroups", groups), list("Resources", resources), list("ResourceNames", names),
-      list("NonResourceURLs", paths), list("Verbs", verbs),
+      list("APIGroups", groups), list("Resources", resources), list("ResourceNames", names.map(\.string)),
+      list("NonResourceURLs", paths.map(\.string)), list("Verbs", verbs),
     ]
     return "{\(parts.compactMap { $0 }.joined(separator: ", "))}"
   }
+}
+
+extension ExactString {
+  /// Whether this path stands for all paths with its prefix.
+  fileprivate var isPattern: Bool { string.utf8.last == UInt8(ascii: "*") }
 }
 
 extension AccessRule {
@@ -110,8 +118,8 @@ extension AccessRule {
       for rule in rules {
         for group in rule.groups { byGroup[group, default: []].append(rule) }
         for resource in rule.resources { byResource[resource.first == "*" ? "*" : resource, default: []].append(rule) }
-        for name in rule.names.isEmpty ? ["*"] : rule.names { byName[name, default: []].append(rule) }
-        for path in rule.paths { byPath[path.last == "*" ? "*" : path, default: []].append(rule) }
+        for name in rule.names.isEmpty ? ["*"] : rule.names { byName[name.string, default: []].append(rule) }
+        for path in rule.paths { byPath[path.isPattern ? "*" : path.string, default: []].append(rule) }
       }
     }
 
@@ -119,9 +127,9 @@ extension AccessRule {
       [path, "*"].contains { byPath[$0]?.contains { $0.allows(verb, path: path) } == true }
     }
 
-    fileprivate func allows(_ verb: String, _ group: String, _ resource: String, name: String) -> Bool {
+    fileprivate func allows(_ verb: String, _ group: String, _ resource: String, name: String?) -> Bool {
       let choices: [(exact: [AccessRule], wild: [AccessRule])] = [
-        (byGroup, group), (byResource, resource), (byName, name),
+        (byGroup, group), (byResource, resource), (byName, name ?? ""),
       ]
       .map { ($0[$1] ?? [], $0["*"] ?? []) }
       guard let fewest = choices.min(by: { $0.exact.count + $0.wild.count < $1.exact.count + $1.wild.count }) else {

@@ -70,8 +70,8 @@ enum Impersonation {
       RequestInfo(impersonating: resource, name: name, group: "authentication.k8s.io", namespace: namespace)
     }
     let isNameAlone: Bool = claim.groups.isEmpty && claim.uid.isEmpty && claim.extra.isEmpty
-    if claim.name.hasPrefix(nodePrefix) {
-      let node: String = String(claim.name.dropFirst(nodePrefix.count))
+    if claim.name.utf8.starts(with: nodePrefix.utf8) {
+      let node: String = String(decoding: claim.name.utf8.dropFirst(nodePrefix.utf8.count), as: UTF8.self)
       guard isNameAlone, Names.subdomainProblems(node).isEmpty else { return [] }
       return (sender.associatedNode == node ? [("associated-node", [right("nodes", "*")])] : [])
         + [("arbitrary-node", [right("nodes", node)])]
@@ -123,17 +123,14 @@ enum Impersonation {
     if user.groups.isEmpty, let account = serviceAccount(user.name) {
       user.groups = UserInfo.groups(ofAccountsIn: account.namespace)
     }
-    let standing = ["system:authenticated", "system:unauthenticated"]
-    if !user.groups.contains(where: standing.contains) {
-      user.groups.append(
-        user.name == UserInfo.anonymous.name ? "system:unauthenticated" : "system:authenticated")
-    }
+    if user.name == UserInfo.anonymous.name, !user.isAnonymous { user.groups += UserInfo.anonymous.groups }
+    user = user.authenticated
   }
 
   private static func serviceAccount(_ name: String) -> (namespace: String, name: String)? {
     let parts = name.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
-    guard parts.count == 4, parts[0] == "system", parts[1] == "serviceaccount", !parts[2].isEmpty,
-      !parts[3].isEmpty
+    guard parts.count == 4, parts[0] == "system", parts[1] == "serviceaccount",
+      Names.labelProblems(parts[2]).isEmpty, Names.subdomainProblems(parts[3]).isEmpty
     else { return nil }
     return (parts[2], parts[3])
   }

@@ -64,11 +64,13 @@ package final class RoleAuthorizer: Authorizer {
   /// Keeps users from giving, to themselves or others, what they haven't got: by a role's rules, by the roles that it
   /// gathers, or by a binding.
   ///
-  /// - Parameter before: the role or binding as it was; null for a new one.
+  /// - Parameters:
+  ///   - before: the role or binding as it was; null for a new one.
+  ///   - isNamed: whether the request's path has the name. Only then does `escalate` on that name count.
   /// - Throws: 403 with the rules that the user lacks; 404 for a role that isn't there, since whoever makes it later
   ///   would not be asked what was bound to it before.
   func checkGrant(
-    _ object: Value, from before: Value, of resource: ResourceDefinition, by user: UserInfo
+    _ object: Value, from before: Value, of resource: ResourceDefinition, by user: UserInfo, isNamed: Bool
   ) async throws(StatusError) {
     let namespace = object["metadata"]["namespace"].string ?? ""
     let role = object["roleRef"]
@@ -78,7 +80,7 @@ package final class RoleAuthorizer: Authorizer {
     (exception.group, exception.namespace) = (resource.kind.group, namespace)
     if role.isNull {
       exception.resource = resource.plural
-      exception.name = object["metadata"]["name"].string ?? ""
+      if isNamed { exception.name = object["metadata"]["name"].string ?? "" }
       wanted = object["rules"].elements.map(AccessRule.init)
     } else {
       let isClusterRole = role["kind"] == "ClusterRole"

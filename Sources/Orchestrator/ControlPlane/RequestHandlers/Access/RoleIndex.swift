@@ -35,11 +35,11 @@ struct RoleIndex {
   private let cache: WatchCache
   private var sources: [Source]
   /// By namespace ("" for the cluster) and subject, in the order of the bindings' keys. No level is empty.
-  private var grants: [String: [String: [Grant]]] = [:]
+  private var grants: [String: [ExactString: [Grant]]] = [:]
   /// Rules by the role's key. ClusterRoles are cached separately, since a change to one may change the ClusterRoles
   /// that aggregate it.
-  private var roleRules: [String: [AccessRule]] = [:]
-  private var clusterRoleRules: [String: [AccessRule]] = [:]
+  private var roleRules: [ExactString: [AccessRule]] = [:]
+  private var clusterRoleRules: [ExactString: [AccessRule]] = [:]
   /// How many roles and bindings were parsed.
   private(set) var steps: Int = 0
 
@@ -52,8 +52,8 @@ struct RoleIndex {
   mutating func grants(of user: UserInfo, in namespace: String) -> [Grant] {
     update()
     var found: [Grant] = []
-    let (everywhere, local): ([String: [Grant]]?, [String: [Grant]]?) = (grants[""], grants[namespace])
-    for subject in ["User:" + user.name] + user.groups.map({ "Group:" + $0 }) {
+    let (everywhere, local): ([ExactString: [Grant]]?, [ExactString: [Grant]]?) = (grants[""], grants[namespace])
+    for subject in [ExactString("User:" + user.name)] + user.groups.map({ ExactString("Group:" + $0) }) {
       found += everywhere?[subject] ?? []
       if !namespace.isEmpty { found += local?[subject] ?? [] }
     }
@@ -76,7 +76,7 @@ struct RoleIndex {
       case .clusterRoles: clusterRoleRules = [:]
       case .roles:
         if all != nil { roleRules = [:] }
-        for event in events { roleRules[event.object.key] = nil }
+        for event in events { roleRules[ExactString(event.object.key)] = nil }
       case .clusterRoleBindings, .roleBindings:
         if all != nil { grants = grants.filter { $0.key.isEmpty == (place == .roleBindings) } }
         for binding in all ?? [] { set(binding, at: place, isPresent: true) }
@@ -95,13 +95,13 @@ struct RoleIndex {
     steps += 1
     let roleKey: String = Self.key(ofRole: value["roleRef"], namespace)
     for subject in value["subjects"].elements.map({ Self.key(ofSubject: $0, namespace) }) {
-      var own: [Grant] = grants[namespace]?.removeValue(forKey: subject) ?? []
-      let position: Int = own.partitioningIndex { $0.binding.key >= binding.key }
-      if position < own.count, own[position].binding.key == binding.key { own.remove(at: position) }
+      var own: [Grant] = grants[namespace]?.removeValue(forKey: ExactString(subject)) ?? []
+      let position: Int = own.partitioningIndex { !$0.binding.key.utf8.lexicographicallyPrecedes(binding.key.utf8) }
+      if position < own.count, own[position].binding.key.hasSameBytes(as: binding.key) { own.remove(at: position) }
       if isPresent {
         own.insert(Grant(binding: binding, role: value["roleRef"], subject: subject, roleKey: roleKey), at: position)
       }
-      if !own.isEmpty { grants[namespace, default: [:]][subject] = own }
+      if !own.isEmpty { grants[namespace, default: [:]][ExactString(subject)] = own }
     }
     if grants[namespace]?.isEmpty == true { grants[namespace] = nil }
   }
@@ -121,29 +121,29 @@ struct RoleIndex {
   }
 
   private mutating func rules(at key: String) -> [AccessRule]? {
-    if let known = clusterRoleRules[key] ?? roleRules[key] { return known }
-    let place: Place = key.hasPrefix(Place.roles.rawValue) ? .roles : .clusterRoles
+    if let known = clusterRoleRules[ExactString(key)] ?? roleRules[ExactString(key)] { return known }
+    let place: Place = key.utf8.starts(with: Place.roles.rawValue.utf8) ? .roles : .clusterRoles
     guard let role = cache.get(key: key, prefix: place.rawValue) else { return nil }
     steps += 1
-    let rules: [AccessRule] = aggregatedRules(of: role, at: place, seen: [role.name])
-    if place == .roles { roleRules[key] = rules } else { clusterRoleRules[key] = rules }
+    let rules: [AccessRule] = aggregatedRules(of: role, at: place, seen: [ExactString(role.name)])
+    if place == .roles { roleRules[ExactString(key)] = rules } else { clusterRoleRules[ExactString(key)] = rules }
     return rules
   }
 
   /// - Parameter seen: roles that are aggregated already: two may select each other.
-  private func aggregatedRules(of role: StoredObject, at place: Place, seen: Set<String>) -> [AccessRule] {
+  private func aggregatedRules(of role: StoredObject, at place: Place, seen: Set<ExactString>) -> [AccessRule] {
     let value: Value = role.value
     let own: [AccessRule] = value["rules"].elements.map(AccessRule.init)
     let selectors: [LabelSelector] = value["aggregationRule"]["clusterRoleSelectors"].elements
       .compactMap { try? LabelSelector(object: $0) }
     guard place == .clusterRoles, !selectors.isEmpty else { return own }
     let selected: [StoredObject] = cache.list(prefix: place.rawValue, namespace: nil).objects.filter { other in
-      !seen.contains(other.name) && selectors.contains { $0.matches(other.labels) }
+      !seen.contains(ExactString(other.name)) && selectors.contains { $0.matches(other.labels) }
     }
     // The controllers copy the aggregated rules into the role a little later. Apply them immediately, and skip the ones
     // already copied.
     return own
-      + selected.flatMap { aggregatedRules(of: $0, at: place, seen: seen.union([$0.name])) }.filter {
+      + selected.flatMap { aggregatedRules(of: $0, at: place, seen: seen.union([ExactString($0.name)])) }.filter {
         !own.contains($0)
       }
   }

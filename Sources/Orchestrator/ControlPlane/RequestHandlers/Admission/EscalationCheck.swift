@@ -11,13 +11,12 @@ struct EscalationCheck: Sendable {
   }
 
   /// - Parameter old: null for a create.
-  func check(
-    _ object: Value, from old: Value, of resource: ResourceDefinition, by author: UserInfo
-  ) async throws(StatusError) {
+  func check(_ object: Value, from old: Value, _ write: WriteRequest, by author: UserInfo) async throws(StatusError) {
     if Self.withoutGarbageCollectionFields(object) == Self.withoutGarbageCollectionFields(old) { return }
     // A role that was created a moment ago counts.
     try await reader.syncCache()
-    try await roles.checkGrant(object, from: old, of: resource, by: author)
+    try await roles.checkGrant(
+      object, from: old, of: write.resource, by: author, isNamed: write.options.kind != "CreateOptions")
   }
 
   /// Deletion and garbage collection write these fields, and they grant nothing.

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// How much of a request is recorded; each level includes the ones before it.
 enum AuditLevel: String, Sendable {
@@ -36,7 +37,8 @@ package struct AuditPolicy: Sendable {
     func matches(_ info: RequestInfo) -> Bool {
       guard group == info.group || group == "*" else { return false }
       if resources.isEmpty { return true }
-      guard names.isEmpty || names.contains(info.name.isEmpty ? info.selectedName : info.name) else { return false }
+      let name: String = info.name.isEmpty ? info.selectedName : info.name
+      guard names.isEmpty || names.contains(where: name.hasSameBytes) else { return false }
       return resources.contains { pattern in
         pattern == "*" || pattern == info.resourceText || pattern == "\(info.resource)/*"
           || (!info.subresource.isEmpty && pattern == "*/\(info.subresource)")
@@ -54,8 +56,8 @@ package struct AuditPolicy: Sendable {
     var paths: [String]
 
     func matches(_ info: RequestInfo, _ user: UserInfo?) -> Bool {
-      guard users.isEmpty || user.map({ users.contains($0.name) }) == true,
-        groups.isEmpty || user?.groups.contains(where: { groups.contains($0) }) == true,
+      guard users.isEmpty || user.map({ users.contains(where: $0.name.hasSameBytes) }) == true,
+        groups.isEmpty || user?.groups.contains(where: { groups.contains(where: $0.hasSameBytes) }) == true,
         verbs.isEmpty || verbs.contains(info.verb)
       else { return false }
       if !namespaces.isEmpty || !resources.isEmpty {

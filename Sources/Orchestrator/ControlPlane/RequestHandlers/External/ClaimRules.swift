@@ -110,7 +110,7 @@ struct ClaimRules: Sendable {
     for (key, expression) in extra {
       if case let values = try expression.texts(of: claims), !values.isEmpty { user.extra[key] = values }
     }
-    for (name, value) in requiredClaims where claims[name].string != value {
+    for (name, value) in requiredClaims where claims[name] != .string(value) {
       throw AccessFailure("the required claim \(name) must be \(quoted(value))")
     }
     for rule in claimRules { try rule.check(claims) }

@@ -1,4 +1,5 @@
 import KubeAPI
+import Primitives
 
 /// A parsed FlowSchema: which requests it matches, and how it divides them into flows.
 struct FlowSchemaRules: Sendable {
@@ -96,8 +97,8 @@ struct FlowSchemaRules: Sendable {
       let isSubject = rule.subjects.contains { subject in
         switch subject {
         case .anybody: true
-        case .user(let name): user.name == name
-        case .group(let name): user.groups.contains(name)
+        case .user(let name): user.name.hasSameBytes(as: name)
+        case .group(let name): user.groups.contains(where: name.hasSameBytes)
         case .accounts(let prefix): user.name.utf8.starts(with: prefix.utf8)
         }
       }

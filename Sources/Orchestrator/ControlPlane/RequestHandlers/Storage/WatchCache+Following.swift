@@ -171,22 +171,22 @@ extension WatchCache {
     written.withLock { written in
       // A store whose watch lies this far behind is told of every object by the watch alone.
       if written.count >= Limits.writtenObjects { written = [:] }
-      if let known = written[object.key], known.revision > object.revision { return }
-      written[object.key] = object
+      if let known = written[ExactString(object.key)], known.revision > object.revision { return }
+      written[ExactString(object.key)] = object
     }
   }
 
   /// An object of the cache, or what this server has made of it since.
   func newest(_ object: StoredObject) -> StoredObject {
-    let written = written.withLock { $0[object.key] }
+    let written = written.withLock { $0[ExactString(object.key)] }
     return written.map { $0.revision > object.revision ? $0 : object } ?? object
   }
 
   /// The object that was written here at this revision.
   private func takeWritten(_ key: String, _ revision: Revision) -> StoredObject? {
     written.withLock { written in
-      guard let object = written[key], object.revision <= revision else { return nil }
-      written[key] = nil
+      guard let object = written[ExactString(key)], object.revision <= revision else { return nil }
+      written[ExactString(key)] = nil
       return object.revision == revision ? object : nil
     }
   }

@@ -133,7 +133,7 @@ package final class WatchCache: Sendable {
   /// Fills the cache and follows the store. Where it is cancelled alone, another one begins.
   let following = Mutex<Task<Void, Never>?>(nil)
   /// What this server has written and not yet heard of, by key.
-  let written = Mutex<[String: StoredObject]>([:])
+  let written: Mutex<[ExactString: StoredObject]> = Mutex([:])
   /// What this server is writing, by key.
   let expected = Mutex<[String: ExpectedWrite]>([:])
   let recentValues = RecentValues(limit: RecentValues.Limits.writtenObjects)
@@ -252,7 +252,8 @@ package final class WatchCache: Sendable {
     let objects = list(prefix: prefix, namespace: namespace).objects
     // Asked last: a change that comes meanwhile counts.
     guard lastChange(below: prefix) <= revision else { return nil }
-    return objects.drop { $0.key <= key }
+    var key: String = key
+    return key.withUTF8 { key in objects.drop { $0.key.byteOrder(to: key) <= 0 } }
   }
 
   /// Reads anew what selectors may ask of a resource's objects.
