@@ -7,24 +7,29 @@ import Synchronization
 /// The workers of the node's pods.
 extension Agent {
   func podChanged(_ change: Informer.Change) {
+    let (ended, wanted): (String?, String?) = Self.workerUIDs(after: change)
+    if let ended { markGone(ended) }
     let object = change.object
-    guard let uid = object["metadata"]["uid"].string else { return }
-    if object["metadata"]["annotations"].has(StaticManifest.mirrorAnnotation) {
-      return mirrorChanged(change)
-    }
+    if object["metadata"]["annotations"].has(StaticManifest.mirrorAnnotation) { mirrorChanged(change) }
+    guard let wanted, let known = ensureWorker(wanted, object, isGone: false) else { return }
+    // Asked now: it is the revision of this change, or of the list that it came with.
+    let revision = pods.revision
+    Task { await known.update(object, at: revision) }
+  }
+
+  /// The UID under which a pod of the API runs here; nil for a mirror pod, which must have no containers of its own.
+  static func workerUID(of pod: Value) -> String? {
+    pod["metadata"]["annotations"].has(StaticManifest.mirrorAnnotation) ? nil : pod["metadata"]["uid"].string
+  }
+
+  /// The worker that a change ends, and the one that it starts or updates. An update ends a worker if the pod was
+  /// replaced between two lists, or has become a mirror pod, as API servers of earlier releases allow.
+  static func workerUIDs(after change: Informer.Change) -> (ended: String?, wanted: String?) {
+    let wanted: String? = workerUID(of: change.object)
     switch change {
-    case .added, .updated:
-      if case .updated(let old, _) = change, let before = old["metadata"]["uid"].string,
-        before != uid
-      {
-        // Deleted and made anew between two looks.
-        markGone(before)
-      }
-      let known = ensureWorker(uid, object, isGone: false)
-      // Asked now: it is the revision of this change, or of the list that it came with.
-      let revision = pods.revision
-      if let known { Task { await known.update(object, at: revision) } }
-    case .deleted: markGone(uid)
+    case .added: return (nil, wanted)
+    case .updated(let old, _): return (workerUID(of: old) == wanted ? nil : workerUID(of: old), wanted)
+    case .deleted: return (change.object["metadata"]["uid"].string, nil)
     }
   }
 

@@ -176,7 +176,7 @@ public final class Agent: Sendable {
       nodeName: settings.nodeName, directory: settings.directory + "/volumes", client: client,
       events: recorder, log: logger)
     let pods = Informer(
-      .pods, client: client, fieldSelector: "spec.nodeName=\(settings.nodeName)", log: logger)
+      .pods, client: client, fieldSelector: FieldSelector.text("spec.nodeName", is: settings.nodeName), log: logger)
     pods.addIndex(Self.byUID) { [PodView($0).uid] }
     pods.addIndex(Self.unfinished) { PodView($0).isFinished ? [] : [""] }
     self.pods = pods
@@ -258,7 +258,7 @@ public final class Agent: Sendable {
     publishLogs()
     await devices.recover(host: self)
     await recoverClaims()
-    await recoverVolumes()
+    try await recoverVolumes()
     try await prepareNetwork()
     let pods = pods
     let sampler = ResourceSampler(runtime: runtime)
@@ -327,8 +327,7 @@ public final class Agent: Sendable {
     Task { [weak self] in
       await pods.waitUntilSynced()
       let own = await staticPods?.uids() ?? []
-      self?.removeStrangers(
-        known: own.union(pods.list().compactMap { $0["metadata"]["uid"].string }))
+      self?.removeStrangers(known: own.union(pods.list().compactMap(Agent.workerUID)))
     }
     try await withThrowingDiscardingTaskGroup { group in
       group.addTask { try await self.keepNode(port: port) }
