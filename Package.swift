@@ -120,9 +120,9 @@ folder("Sources/Shared") {
   library("LargeFiles")
   library("Linux", looseImports + optimizedForSize).uses("HostEnvironment CLinux Primitives TextFiles NIOPosix")
   library("Diagnostics", strict + unoptimized).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
-  library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto")
   library("TLSTrust", looseImports + optimizedForSize)
     .uses("CX509 Primitives TextFiles NIOCore NIOPosix NIOSSL NIOTLS")
+  library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto TLSTrust")
   library("EventLoops", strict + noExclusivityChecks).uses("HostEnvironment NIOCore")
   library("HTTP2", strict + inlinable).uses("Primitives Compression NIOCore")
   library("HTTP1Client", strict + inlinable)
@@ -387,7 +387,7 @@ folder("Tests/Orchestrator") {
   tests("NodeAgentTests", looseImports, data: ["Golden"])
     .uses("HostEnvironment KubeAPI NodeAgent Netfilter CLinux HTTP1Client HTTPServer TestKit martlet-shim-fixture DNS")
     .uses("SPDY ClusterDNS Containers Images KubeClient Linux Primitives HTTP2 PluginRPC VolumeMounts Devices CRIProto")
-    .uses("Logging NIOCore NIOPosix SwiftProtobuf")
+    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy")
 }
 
 folder("Tests/Shared") {

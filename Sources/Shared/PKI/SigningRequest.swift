@@ -2,6 +2,7 @@ import Crypto
 import Foundation
 import Primitives
 import SwiftASN1
+import TLSTrust
 import TextFiles
 import X509
 
@@ -35,26 +36,42 @@ public struct SigningRequest: Sendable {
     guard pem.utf8.count <= Limits.bytes else {
       throw CertificationError("the request is longer than \(Limits.bytes) bytes")
     }
+    let der: [UInt8]
     let request: CertificateSigningRequest
-    do { request = try CertificateSigningRequest(pemEncoded: PEM.normalized(pem)) } catch {
+    do {
+      der = try Self.der(of: pem)
+      request = try CertificateSigningRequest(derEncoded: der)
+    } catch {
       throw CertificationError("unable to parse csr", cause: error)
     }
     guard request.publicKey.isValidSignature(request.signature, for: request) else {
       throw CertificationError("the request is not signed with its own key")
     }
-    publicKey = request.publicKey
-    var name = ""
-    var organizations: [String] = []
-    for attribute in request.subject.flatMap({ $0 }) {
-      guard let text = String(attribute.value) else { continue }
-      if attribute.type == .RDNAttributeType.commonName { name = text }
-      if attribute.type == .RDNAttributeType.organizationName { organizations.append(text) }
+    // The signer sorts each set of attributes, which could change the common name that comes last.
+    guard let identity = CertificateSubject(requestDER: der),
+      request.subject.allSatisfy({ $0.count(where: { $0.type == .RDNAttributeType.commonName }) < 2 })
+    else {
+      throw CertificationError("the request's subject is malformed")
     }
-    commonName = name
-    self.organizations = organizations
+    (publicKey, commonName, organizations) = (request.publicKey, identity.commonName, identity.organizations)
     let extensions = try request.attributes.extensionRequest?.extensions
     names = (try extensions?.subjectAlternativeNames).map(Array.init) ?? []
     subject = request.subject
+  }
+
+  /// The subject of a request for any signer, which may support more algorithms than `init(pem:)`. Nil if the request is
+  /// malformed, or isn't signed with its own key.
+  public static func subject(pem: String) -> CertificateSubject? {
+    (try? der(of: pem)).flatMap { CertificateSubject(requestDER: $0) }
+  }
+
+  /// Only the first block counts, as in Kubernetes.
+  private static func der(of pem: String) throws -> [UInt8] {
+    let block: PEMDocument = try PEMDocument(pemString: PEM.first("", in: pem))
+    guard block.discriminator == "CERTIFICATE REQUEST" else {
+      throw CertificationError("PEM block type must be CERTIFICATE REQUEST")
+    }
+    return block.derBytes
   }
 
   /// A certificate with the request's subject and alternative names, and none of its other extensions.

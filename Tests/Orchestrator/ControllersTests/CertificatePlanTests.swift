@@ -10,7 +10,7 @@ struct CertificatePlanTests {
   private func request(
     _ subject: String, _ organizations: [String] = ["system:nodes"],
     signer: String = CertificatePlan.nodeClientSigner, by user: String,
-    groups: [String] = ["system:authenticated"], usages: Value = ["digital signature", "client auth"],
+    groups: [String] = ["system:nodes"], usages: Value = ["digital signature", "client auth"],
     conditions: [String] = [], hosts: [String] = []
   ) throws -> Value {
     let pem = try SigningRequest.make(commonName: subject, organizations: organizations, hosts: hosts).request
@@ -60,6 +60,17 @@ struct CertificatePlanTests {
         try request(
           "system:node:living", signer: CertificatePlan.nodeServingSigner,
           by: "system:bootstrap:abcdef", groups: ["system:bootstrappers"], usages: serving)) == .leave)
+  }
+
+  @Test func `a user who only has a node's name gets no certificate`() throws {
+    #expect(decide(try request("system:node:living", by: "system:node:living", groups: [])) == .leave)
+  }
+
+  @Test(arguments: ["False", "Unknown", ""])
+  func `an approval that isn't true signs nothing`(status: String) throws {
+    var stored = try request("system:node:n", by: "system:node:n", conditions: ["Approved"])
+    stored["status"]["conditions"][0]["status"] = Value(status)
+    #expect(decide(stored) == .leave)
   }
 
   @Test("what is approved is signed, unless its signer doesn't sign such things")
@@ -140,6 +151,23 @@ struct CertificatePlanTests {
       ]
     ]
     #expect(decide(garbage) == .leave)
+  }
+
+  @Test func `the signer sees a group that is written as a BMPString`() throws {
+    let pem = """
+      -----BEGIN CERTIFICATE REQUEST-----
+      MIIBEjCBuAIBADBWMRUwEwYDVQQKDAxzeXN0ZW06bm9kZXMxJTAjBgNVBAoeHABz
+      AHkAcwB0AGUAbQA6AG0AYQBzAHQAZQByAHMxFjAUBgNVBAMMDXN5c3RlbTpub2Rl
+      Om4wWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAAQSUNt9mamtWkAp+Wfub4VBocGL
+      7Xb5jWGHkm+b7omd4g180W63AcqmQvUFurk9/MjxM0oTQlL9aDcK7Zao1YaCoAAw
+      CgYIKoZIzj0EAwIDSQAwRgIhAOZXxodFpdLj+VG0Uh58mPXK2cxqRB2hKQ12I2h6
+      pG7uAiEA8DukA8hUVgI/hEgrcd1Bm5xVxwHudPQz4t39cloracU=
+      -----END CERTIFICATE REQUEST-----
+      """
+    #expect(try SigningRequest(pem: pem).organizations == ["system:nodes", "system:masters"])
+    var renewal = try request("system:node:n", by: "system:node:n")
+    renewal["spec"]["request"] = Value(Base64.encode(pem.utf8))
+    #expect(decide(renewal) == .leave)
   }
 
   @Test func `a request is signed once`() throws {

@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import PKI
 import TestKit
 import Testing
 
@@ -123,8 +124,9 @@ struct WritePipelineTests {
     try await withServer(mutating: ["certificatesigningrequests"]) { _ in
       [["op": "add", "path": "/spec/username", "value": "other"]]
     } _: { _, admin, webhook in
+      let pem = try SigningRequest.make(commonName: "ann", organizations: []).request
       let spec: Value = [
-        "request": Value(Base64.encode("-----BEGIN CERTIFICATE REQUEST-----".utf8)), "usages": ["client auth"],
+        "request": Value(Base64.encode(pem.utf8)), "usages": ["client auth"],
         "signerName": "example.com/signer",
       ]
       let request = try await admin.create(.certificateSigningRequests, ["metadata": ["name": "r"], "spec": spec])

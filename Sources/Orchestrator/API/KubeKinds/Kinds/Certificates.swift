@@ -7,6 +7,8 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   let hasStatus = true
 
   private static let verdicts: Set<String> = ["Approved", "Denied"]
+  /// These conditions are always true, and are never removed.
+  private static let finalConditions: [Value] = ["Approved", "Denied", "Failed"]
   private static let usages = [
     "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign",
     "data encipherment", "decipher only", "digital signature", "email protection", "encipher only",
@@ -17,6 +19,9 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   /// The shortest life that may be asked for, in seconds.
   private static let shortestLife: Int64 = 600
 
+  /// A kubelet names its first request after a hash in base64url.
+  func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }
+
   /// What was asked for stays as it was.
   func prepareForUpdate(_ request: inout Value, from old: Value) {
     request["spec"] = old["spec"]
@@ -26,9 +31,10 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   /// A signer answers, and judges nothing.
   func prepareForStatusUpdate(_ request: inout Value, from old: Value) {
     standardPrepareForStatusUpdate(&request, from: old)
-    let others = request["status"]["conditions"].elements.filter { !Self.isVerdict($0) }
-    let verdicts = old["status"]["conditions"].elements.filter(Self.isVerdict)
-    request["status"]["conditions"] = verdicts.isEmpty && others.isEmpty ? nil : .array(verdicts + others)
+    // A verdict that is removed fails validation, and one that is added fails `CertificateSignerAdmission`.
+    for (index, condition) in request["status"]["conditions"].elements.enumerated() where Self.isVerdict(condition) {
+      if let stored = Self.condition(condition["type"], of: old) { request["status"]["conditions"][index] = stored }
+    }
   }
 
   /// `approval`: who judges changes nothing but the conditions.
@@ -37,6 +43,20 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
     standardPrepareForStatusUpdate(&request, from: old)
     request["status"] = old["status"]
     request["status"]["conditions"] = conditions
+  }
+
+  func fillTimes(_ request: inout Value, from old: Value, now: Timestamp) {
+    for (index, var condition) in request["status"]["conditions"].elements.enumerated() {
+      let stored: Value = Self.condition(condition["type"], of: old) ?? .null
+      let since: Value = stored["status"] == condition["status"] ? stored["lastTransitionTime"] : .null
+      condition.setDefault("lastUpdateTime", to: Value(now))
+      condition.setDefault("lastTransitionTime", to: since.isNull ? Value(now) : since)
+      request["status"]["conditions"][index] = condition
+    }
+  }
+
+  private static func condition(_ type: Value, of request: Value) -> Value? {
+    request["status"]["conditions"].elements.first { $0["type"] == type }
   }
 
   private static func isVerdict(_ condition: Value) -> Bool {
@@ -56,9 +76,12 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
     if spec["usages"].isEmpty {
       errors.append(.required(path.child("usages"), "usages must be provided"))
     }
-    for (index, usage) in spec["usages"].elements.enumerated()
-    where !Self.usages.contains(usage.string ?? "") {
-      errors.append(.notSupported(path.child("usages").index(index), usage, Self.usages))
+    var seen: Set<String> = []
+    for (index, usage) in spec["usages"].strings.enumerated() {
+      if !Self.usages.contains(usage) {
+        errors.append(.notSupported(path.child("usages").index(index), .string(usage), Self.usages))
+      }
+      if !seen.insert(usage).inserted { errors.append(.duplicate(path.child("usages").index(index), .string(usage))) }
     }
     errors += Self.signerProblems(spec["signerName"], path.child("signerName"))
     if let seconds = spec["expirationSeconds"].integer, seconds < Self.shortestLife {
@@ -73,8 +96,12 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   private static func signerProblems(_ name: Value, _ path: FieldPath) -> [FieldError] {
     let text = name.string ?? ""
     if text.isEmpty { return [.required(path)] }
+    if text == "kubernetes.io/legacy-unknown" {
+      return [.invalid(path, name, "the legacy signerName is not allowed via this API version")]
+    }
     let parts = text.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
     guard parts.count == 2, parts[0].contains("."), Names.subdomainProblems(parts[0]).isEmpty,
+      parts[0].split(separator: ".").allSatisfy({ Names.labelProblems(String($0)).isEmpty }),
       Names.subdomainProblems(parts[1]).isEmpty
     else {
       return [
@@ -88,10 +115,18 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
 
   private func validateConditions(_ request: Value) -> [FieldError] {
     let path = FieldPath("status").child("conditions")
-    let types = request["status"]["conditions"].elements.compactMap { $0["type"].string }
+    var types: Set<String> = []
     var errors = FieldErrors()
-    for (index, type) in types.enumerated() where types[..<index].contains(type) {
-      errors.append(.duplicate(path.index(index).child("type"), .string(type)))
+    for (index, condition) in request["status"]["conditions"].elements.enumerated() {
+      let (type, status, place): (Value, Value, FieldPath) = (condition["type"], condition["status"], path.index(index))
+      let allowed: [String] = Self.finalConditions.contains(type) ? ["True"] : ["False", "True", "Unknown"]
+      if type.isEmpty { errors.append(.required(place.child("type"))) }
+      if status.isEmpty {
+        errors.append(.required(place.child("status")))
+      } else if !allowed.contains(status.string ?? "") {
+        errors.append(.notSupported(place.child("status"), status, allowed))
+      }
+      if !types.insert(type.string ?? "").inserted { errors.append(.duplicate(place.child("type"), type)) }
     }
     if Self.verdicts.isSubset(of: types) {
       errors.append(
@@ -103,12 +138,12 @@ struct CertificateSigningRequestStrategy: ResourceStrategy {
   func validateStatusUpdate(_ request: Value, from old: Value) -> [FieldError] {
     var errors = FieldErrors(validateConditions(request))
     let path = FieldPath("status").child("conditions")
-    for condition in old["status"]["conditions"].elements where Self.isVerdict(condition) {
-      let type = condition["type"]
-      if !request["status"]["conditions"].elements.contains(where: { $0["type"] == type }) {
-        errors.append(
-          .forbidden(path, "updates may not remove a condition of type \"\(type.string ?? "")\""))
-      }
+    for type in Self.finalConditions
+    where Self.condition(type, of: old) != nil && Self.condition(type, of: request) == nil {
+      errors.append(.forbidden(path, "updates may not remove a condition of type \(type)"))
+    }
+    if case let issued = old["status"]["certificate"], !issued.isEmpty, request["status"]["certificate"] != issued {
+      errors.append(.forbidden(FieldPath("status.certificate"), "updates may not modify existing certificate content"))
     }
     return errors.all
   }

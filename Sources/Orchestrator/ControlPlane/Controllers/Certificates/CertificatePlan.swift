@@ -40,9 +40,12 @@ enum CertificatePlan: Equatable {
     guard [nodeClientSigner, nodeServingSigner, kubeletServingSigner, clientSigner].contains(signer),
       request["status"]["certificate"].isEmpty
     else { return .leave }
-    let types = request["status"]["conditions"].elements.compactMap { $0["type"].string }
+    let conditions: [Value] = request["status"]["conditions"].elements
+    let types: [String] = conditions.compactMap { $0["type"].string }
     if types.contains("Denied") || types.contains("Failed") { return .leave }
     let isApproved = types.contains("Approved")
+    // API servers of earlier releases stored an approval whose status isn't true.
+    if conditions.contains(where: { $0["type"] == "Approved" && $0["status"] != "True" }) { return .leave }
     let wish: SigningRequest
     do { wish = try SigningRequest(pem: text(request)) } catch {
       return isApproved ? .fail(message: "\(error)") : .leave
@@ -53,7 +56,9 @@ enum CertificatePlan: Equatable {
     }
     if isApproved { return .sign }
     guard signer != clientSigner, signer != kubeletServingSigner else { return .leave }
-    if request["spec"]["username"].string == wish.commonName {
+    let groups: [String] = request["spec"]["groups"].strings
+    // Without the group, a user who only has a node's name would become that node.
+    if request["spec"]["username"] == .string(wish.commonName), groups.contains("system:nodes") {
       return .approve(
         message: signer == nodeServingSigner
           ? "Auto approving the node's own serving certificate."
@@ -61,9 +66,7 @@ enum CertificatePlan: Equatable {
     }
     let node = String(wish.commonName.dropFirst(nodePrefix.count))
     // A token must not make anybody a node that lives already: that is for people to decide.
-    guard signer == nodeClientSigner, !isLiving(node),
-      request["spec"]["groups"].strings.contains("system:bootstrappers")
-    else { return .leave }
+    guard signer == nodeClientSigner, !isLiving(node), groups.contains("system:bootstrappers") else { return .leave }
     return .approve(
       message: "Auto approving kubelet client certificate after SubjectAccessReview.")
   }
@@ -79,7 +82,7 @@ enum CertificatePlan: Equatable {
     _ wish: SigningRequest, _ usages: Set<String>, _ signer: String
   ) -> String? {
     let purpose = [nodeServingSigner, kubeletServingSigner].contains(signer) ? "server auth" : "client auth"
-    guard usages.contains(purpose),
+    guard usages.contains(purpose), signer == clientSigner || usages.contains("digital signature"),
       usages.isSubset(of: [purpose, "digital signature", "key encipherment"])
     else { return "the usages must be \(purpose), digital signature and optionally key encipherment" }
     if signer == kubeletServingSigner {

@@ -1,8 +1,13 @@
 import KubeAPI
 import KubeSchema
+import PKI
+import SwiftASN1
+import TLSTrust
+import TextFiles
 
-/// The admission plugins CertificateApproval and CertificateSigning. To approve or sign a CertificateSigningRequest, a
-/// user needs a permission on its signer, too: a certificate is as good as the user that it names.
+/// The admission plugins CertificateApproval, CertificateSigning and CertificateSubjectRestriction, and the validation
+/// of a CertificateSigningRequest that needs a parser of certificates. To approve or sign a request, a user needs a
+/// permission on its signer, too: a certificate is as good as the user that it names.
 ///
 /// | write | right on `signers`, by the signer's name or by `DOMAIN/*` |
 /// |---|---|
@@ -16,25 +21,34 @@ struct CertificateSignerAdmission: Sendable {
   /// Writes the authenticated user into a new request. Signers trust these fields, so neither the client nor a webhook
   /// may set them.
   static func setRequester(of request: inout Value, _ resource: ResourceDefinition, to user: UserInfo) {
-    guard resource.kind.kind == "CertificateSigningRequest" else { return }
+    guard resource.kind.kind == "CertificateSigningRequest", resource.kind.group == certificates else { return }
     request["spec"]["username"] = Value(user.name)
     request["spec"]["uid"] = user.uid.isEmpty ? nil : Value(user.uid)
     request["spec"]["groups"] = Value(user.groups)
     request["spec"]["extra"] = user.value["extra"]
   }
 
+  /// Nil if the request is malformed, or isn't signed with its own key.
+  static func subject(of request: Value) -> CertificateSubject? {
+    SigningRequest.subject(pem: text(request["spec"]["request"]))
+  }
+
   /// - Parameter author: nil for the server itself.
-  /// - Throws: 403 where the author lacks the right.
+  /// - Throws: 403 where the author lacks the right; 422 for an invalid request or status.
   func check(
     _ request: Value, from before: Value, _ resource: ResourceDefinition, subresource: String, by author: UserInfo?
   ) async throws(StatusError) {
     guard let author, resource.kind.group == Self.certificates else { return }
+    if before.isNull { return try Self.checkSubject(of: request, resource) }
     let verb: String
     switch subresource {
     case "approval": verb = "approve"
     case "status":
       let (new, old) = (request["status"], before["status"])
       if new["certificate"] == old["certificate"], new["conditions"] == old["conditions"] { return }
+      if case let errors = Self.statusProblems(new, from: old), !errors.isEmpty {
+        throw .invalid(resource.kind, name: before["metadata"]["name"].string ?? "", errors)
+      }
       verb = "sign"
     default: return
     }
@@ -49,6 +63,44 @@ struct CertificateSignerAdmission: Sendable {
     throw .forbidden(
       resource.groupResource, name: before["metadata"]["name"].string ?? "",
       why: "user not permitted to \(verb) requests with signerName \(quoted(signer))")
+  }
+
+  private static func checkSubject(of request: Value, _ resource: ResourceDefinition) throws(StatusError) {
+    let (name, spec): (String, Value) = (request["metadata"]["name"].string ?? "", request["spec"])
+    guard let subject: CertificateSubject = subject(of: request) else {
+      let why: String = "must be a well-formed certificate request that is signed with its own key"
+      throw .invalid(resource.kind, name: name, [.invalid(FieldPath("spec.request"), spec["request"], why)])
+    }
+    let signer: String = "kubernetes.io/kube-apiserver-client"
+    if spec["signerName"] == .string(signer), subject.organizations.contains("system:masters") {
+      throw .forbidden(
+        resource.groupResource, name: name, why: "use of \(signer) signer with system:masters group is not allowed")
+    }
+  }
+
+  private static func statusProblems(_ status: Value, from old: Value) -> [FieldError] {
+    var errors: [FieldError] = []
+    for type: Value in ["Approved", "Denied"] {
+      func has(_ status: Value) -> Bool { status["conditions"].elements.contains { $0["type"] == type } }
+      if has(status), !has(old) {
+        errors.append(.forbidden(FieldPath("status.conditions"), "updates may not add a condition of type \(type)"))
+      }
+    }
+    if status["certificate"] != old["certificate"], !status["certificate"].isEmpty, !isChain(status["certificate"]) {
+      errors.append(
+        .invalid(FieldPath("status.certificate"), "<certificate data>", "must consist of CERTIFICATE PEM blocks"))
+    }
+    return errors
+  }
+
+  private static func isChain(_ field: Value) -> Bool {
+    let blocks: [PEMDocument] = (try? PEMDocument.parseMultiple(pemString: PEM.normalized(text(field)))) ?? []
+    return !blocks.isEmpty
+      && blocks.allSatisfy { $0.discriminator == "CERTIFICATE" && ParsedCertificate(der: $0.derBytes) != nil }
+  }
+
+  private static func text(_ field: Value) -> String {
+    String(decoding: field.string.flatMap { Base64.decode($0) } ?? [], as: UTF8.self)
   }
 
   private static let certificates = "certificates.k8s.io"
