@@ -27,7 +27,8 @@ package final class CustomResourceNaming: Sendable {
 
   /// Whether a write decides names. A status write does, too: replacing the conditions must not remove a kind.
   static func concerns(_ resource: ResourceDefinition, subresource: String) -> Bool {
-    resource.kind.kind == "CustomResourceDefinition" && (subresource.isEmpty || subresource == "status")
+    resource.kind.kind == "CustomResourceDefinition" && resource.kind.group == "apiextensions.k8s.io"
+      && (subresource.isEmpty || subresource == "status")
       && resource.storageKeyPrefix() == SchemeSource.definitions
   }
 
