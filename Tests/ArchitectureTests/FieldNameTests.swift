@@ -28,6 +28,7 @@ import Testing
     "serviceaccount.name", "serviceaccount.uid", "node.name", "node.uid",
     // The kubelet's statistics
     "memory.availableBytes", "memory.workingSetBytes", "cpu.time", "cpu.window", "cpu.usageNanoCores", "podRef.uid",
+    "podRef.namespace",
     // OCI images and runtimes
     "unified.cpu.weight",
     "process.env", "linux.devices", "linux.resources", "resources.devices",

@@ -74,11 +74,11 @@ enum ResourceMetricsObjects {
   /// - Returns: nil where the pod isn't among those that its node told of, or one of its containers isn't.
   static func podMetrics(_ pod: Value, _ summary: Value, now: Timestamp) -> Value? {
     let uid = pod["metadata"]["uid"].string
-    // The node knows a static pod by another uid than the API.
+    // The node knows a static pod by another uid than the API. Any user can write a foreign uid into the annotation.
     let own = pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].string ?? uid
     guard
       let statistics = summary["pods"].elements.first(where: {
-        $0["podRef"]["uid"].string == own
+        $0["podRef"]["uid"].string == own && $0["podRef"]["namespace"] == pod["metadata"]["namespace"]
       })
     else { return nil }
     var containers: [Value] = []
