@@ -19,7 +19,7 @@ public struct MachineRemoval {
   public func leave(stop: () async throws -> Void) async throws {
     let others = ServerFile(directory: directory).servers
     let plan = try LeavePlan(state, knowsOtherAPIServers: !others.isEmpty)
-    // A node may delete its own Node. Read its credentials now, because leaving deletes them along with the keys.
+    // Read the credentials now, because leaving deletes them along with the keys.
     let own = state.workerOf == nil ? "kubeconfig" : "\(state.firstNode?.folder ?? "")/node.kubeconfig"
     var credentials = try? Kubeconfig(path: "\(directory)/\(own)")
     if !others.isEmpty { credentials?.servers = others }
@@ -29,6 +29,7 @@ public struct MachineRemoval {
     guard let credentials else {
       return say("to delete its Node, run on a control-plane machine: martlet remove \(name)")
     }
+    // The API server lets a node delete its own Node only with this User-Agent.
     try await deleteNode(name, by: try APIClient(credentials, userAgent: "martlet-leave"))
   }
 

@@ -10,7 +10,7 @@ import Testing
 @Suite("What a node's credentials and the API server's name give", .timeLimit(.minutes(2)), .needs("curl"))
 struct NodeAccessTests {
   private struct Clients {
-    let admin, kubelet, agent, proxy: APIClient
+    let admin, kubelet, agent, proxy, leave: APIClient
     let directory: String
   }
 
@@ -24,7 +24,7 @@ struct NodeAccessTests {
       try await body(
         Clients(
           admin: client("test", "kubeconfig"), kubelet: client("kubelet"), agent: client("martlet-node"),
-          proxy: client("martlet-proxy"), directory: server.directory.path))
+          proxy: client("martlet-proxy"), leave: client("martlet-leave"), directory: server.directory.path))
     } catch { failure = error }
     await server.stop()
     if let failure { throw failure }
@@ -223,8 +223,60 @@ struct NodeAccessTests {
       moved["spec"]["local"]["path"] = "/etc"
       let volumes = try #require(Scheme.builtIn.resource(GroupResource(group: "", resource: "persistentvolumes")))
       #expect(throws: StatusError.self) {
-        try NodeRestriction.checkChange(of: moved, from: made, by: "node-1", in: volumes, subresource: "")
+        try NodeRestriction.checkChange(of: moved, from: made, by: "node-1", in: volumes)
       }
+    }
+  }
+
+  @Test("A node that leaves returns with its taints and protected labels, until an administrator deletes it")
+  func leaving() async throws {
+    try await withClients { clients in
+      let taint: Value = ["key": "suspect", "value": "yes", "effect": "NoSchedule"]
+      let cordon: Value = ["key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"]
+      let notReady: Value = ["key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"]
+      let plain: Value = ["metadata": ["name": "node-1"]]
+      var (first, disguised) = (plain, plain)
+      first["metadata"]["labels"] = ["node-restriction.kubernetes.io/trust": "low", "rack": "a"]
+      first["spec"] = ["taints": [taint, cordon], "unschedulable": true, "providerID": "own"]
+      disguised["metadata"]["ownerReferences"] = [["apiVersion": "v1", "kind": "Node", "name": "gone", "uid": "1"]]
+      disguised["spec"] = [
+        "taints": [["key": "suspect", "value": "no", "effect": "NoSchedule"]], "providerID": "other",
+      ]
+      try await clients.admin.create(.nodes, first)
+      #expect(await code { try await clients.kubelet.delete(.nodes, name: "node-1") } == 403)
+      for registration in [plain, disguised] {
+        try await clients.leave.delete(.nodes, name: "node-1")
+        let back = try await clients.agent.create(.nodes, registration)
+        #expect(back["spec"] == ["taints": [taint, notReady], "providerID": "own"])
+        #expect(back["metadata"]["labels"] == ["node-restriction.kubernetes.io/trust": "low"])
+        #expect(back["metadata"]["ownerReferences"].isNull)
+      }
+      try await clients.admin.delete(.nodes, name: "node-1")
+      #expect(try await clients.agent.create(.nodes, plain)["spec"] == ["taints": [notReady]])
+
+      try await clients.agent.patch(.nodes, name: "node-1", .merge, ["metadata": ["finalizers": ["a.test/later"]]])
+      try await clients.leave.delete(.nodes, name: "node-1")
+      let release: Value = ["metadata": ["finalizers": []]]
+      #expect(await code { try await clients.agent.patch(.nodes, name: "node-1", .merge, release) } == 403)
+    }
+  }
+
+  @Test("A node that has left can claim only its former pod CIDR, and only while that is free")
+  func podCIDRAfterLeaving() async throws {
+    try await withClients { clients in
+      func node(_ name: String, _ range: Value) -> Value {
+        ["metadata": ["name": Value(name)], "spec": ["podCIDR": range]]
+      }
+      let own = node("node-1", "10.244.1.0/24")
+      for _ in 0..<2 {
+        try await clients.agent.create(.nodes, own)
+        try await clients.leave.delete(.nodes, name: "node-1")
+      }
+      #expect(await code { try await clients.agent.create(.nodes, node("node-1", "192.0.2.0/24")) } == 403)
+      try await clients.admin.create(.nodes, node("node-2", "10.244.1.0/25"))
+      #expect(await code { try await clients.agent.create(.nodes, own) } == 403)
+      try await clients.agent.create(.nodes, node("node-1", ""))
+      #expect(await code { try await clients.agent.patch(.nodes, name: "node-1", .merge, own) } == 403)
     }
   }
 

@@ -113,9 +113,10 @@ struct WritePipelineTests {
       let refusal = await #expect(throws: StatusError.self) { try await kubelet.update(.nodes, node) }
       #expect(refusal?.code == 403)
       #expect(webhook.operations == ["CREATE nodes", "UPDATE nodes"])
-      // A status update discards the spec, so the same body does no harm there.
-      let reported = try await kubelet.update(.nodes, node, subresource: "status")
-      #expect(reported["spec"]["taints"] == created["spec"]["taints"])
+      let viaStatus = await #expect(throws: StatusError.self) {
+        try await kubelet.update(.nodes, node, subresource: "status")
+      }
+      #expect(viaStatus?.code == 403)
     }
   }
 

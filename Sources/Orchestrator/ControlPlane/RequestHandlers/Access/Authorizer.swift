@@ -59,17 +59,19 @@ struct ComponentAuthorizer: Authorizer {
         resources.contains("*") || resources.contains(info.resourceText) && ComponentAuthorizer.isBuiltIn(info)
       else { return false }
       if let namespace, info.namespace != namespace { return false }
-      // A create has its name in the body; the strategies check that it is the user's own.
-      if let name, !info.name.isEmpty, info.name != name { return false }
-      return true
+      guard let name, info.name != name else { return true }
+      // A create has its name in the body, where `NodeRestriction` checks it. A review may ask about Nodes in general.
+      return info.name.isEmpty && (info.verb == "create" || info.resource == "nodes")
     }
   }
 
   var authorizesNodes: Bool = true
 
-  /// Whether a request is about a kind that every cluster has: people may call theirs `nodes`, too.
+  /// Whether a request is about a kind that every cluster has: people may call theirs `nodes`, too. Two built-in
+  /// groups also reuse names of the core group, and no rule here means those.
   private static func isBuiltIn(_ info: RequestInfo) -> Bool {
-    Scheme.builtIn.resource(GroupResource(group: info.group, resource: info.resource)) != nil
+    info.group != ResourceDefinition.metricsGroup && info.group != "events.k8s.io"
+      && Scheme.builtIn.resource(GroupResource(group: info.group, resource: info.resource)) != nil
   }
 
   private static let scheduler = "system:kube-scheduler"
@@ -126,7 +128,9 @@ struct ComponentAuthorizer: Authorizer {
 
   func rules(of user: UserInfo, in namespace: String) -> [AccessRule] {
     if user.groups.contains("system:masters") { return AccessRule.everything }
-    return rules(for: user).filter { $0.namespace == nil || $0.namespace == namespace }.map {
+    // A node can't pass its rights on by a role, because `NodeRestriction` would not limit the receiver.
+    let own: [Rule] = ComponentAuthorizer(authorizesNodes: false).rules(for: user)
+    return own.filter { $0.namespace == nil || $0.namespace == namespace }.map {
       AccessRule(verbs: $0.verbs, resources: $0.resources, names: $0.name.map { [$0] } ?? [])
     } + Self.questionRules + Self.standardRules(of: user) + Self.paths(for: user)
   }
@@ -156,14 +160,14 @@ struct ComponentAuthorizer: Authorizer {
     Rule(["create"], ["tokenreviews", "subjectaccessreviews", "localsubjectaccessreviews"]),
     // The directories of nodes are volumes, which each makes and removes itself.
     Rule(["create", "delete"], ["persistentvolumes"]),
-    Rule(["create", "update", "patch", "delete"], ["nodes"], name: ""),
+    Rule(["create", "update", "patch"], ["nodes"], name: ""),
     Rule(["update", "patch"], ["nodes/status"], name: ""),
     Rule(writes.union(["get"]), ["csinodes"], name: ""),
     Rule(["create"], ["resourceslices"]),
     Rule(["create", "delete"], ["pods"]),
     Rule(["update", "patch"], ["pods/status"]),
     Rule(["create", "patch", "update"], ["events"]),
-    Rule(["create"], ["pods/eviction", "serviceaccounts/token"]),
+    Rule(["create"], ["pods/eviction"]),
     Rule(writes.union(["get"]), ["leases"], namespace: "kube-node-lease", name: ""),
     Rule(["create", "get", "list", "watch"], ["certificatesigningrequests"]),
   ]
@@ -179,7 +183,7 @@ struct ComponentAuthorizer: Authorizer {
     case Self.scheduler: return Self.electionRules
     case "system:kube-controller-manager": return Self.controllerRules
     default:
-      guard authorizesNodes, let node = user.nodeName else { return [] }
+      guard authorizesNodes, let node = user.nodeName, !node.isEmpty else { return [] }
       return Self.nodeRules.map { rule in
         guard rule.name != nil else { return rule }
         var rule = rule

@@ -1,5 +1,6 @@
 import IngressRules
 import KubeAPI
+import KubeSchema
 import Primitives
 
 /// Authorizes a request by the roles, and then by Kubernetes' Node authorizer: a node may use only the objects related
@@ -7,11 +8,14 @@ import Primitives
 ///
 /// | resource | verbs | only |
 /// |---|---|---|
-/// | pods | get; list and watch by `spec.nodeName` | its own |
+/// | pods | get; list and watch by name or `spec.nodeName` | its own |
 /// | persistentvolumeclaims, persistentvolumes | get | those of its pods, and those that it provisions |
 /// | secrets, configmaps | get; list and watch by name | those that its pods, or their volumes, refer to |
 /// | serviceaccounts, resourceclaims | get | those of its pods |
-/// | persistentvolumeclaims/status | get, update, patch | those of its pods |
+/// | serviceaccounts/token | create | those of its pods |
+/// | persistentvolumeclaims/status | update, patch | those of its pods |
+/// | nodes | delete | its own, by `martlet leave`: see `LeftNode` |
+/// | events in `events.k8s.io` | create, update, patch | from Kubernetes 1.35 on |
 /// | volumeattachments | get | its own |
 /// | resourceslices | get, update, patch, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
@@ -56,8 +60,9 @@ package struct NodeAuthorizer: Sendable {
 
   /// Nil unless a node makes a request that a relationship could allow.
   private func node(asking info: RequestInfo, as user: UserInfo) -> String? {
-    guard authorizer.authorizesNodes, let node = user.nodeName, info.isResource,
-      info.filteredForNodes != nil || Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
+    guard authorizer.authorizesNodes, let node = user.nodeName, !node.isEmpty, info.isResource,
+      info.filteredForNodes != nil || info.isLeaving
+        || Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
     else { return nil }
     return node
   }
@@ -66,14 +71,20 @@ package struct NodeAuthorizer: Sendable {
   private static let verbs: [String: Set<String>] = [
     "/pods": ["get", "list", "watch"], "/persistentvolumeclaims": ["get"], "/persistentvolumes": ["get"],
     "/secrets": ["get", "list", "watch"], "/configmaps": ["get", "list", "watch"], "/serviceaccounts": ["get"],
-    "/persistentvolumeclaims/status": ["get", "update", "patch"], "storage.k8s.io/volumeattachments": ["get"],
-    "resource.k8s.io/resourceclaims": ["get"],
+    "/persistentvolumeclaims/status": ["update", "patch"], "storage.k8s.io/volumeattachments": ["get"],
+    "resource.k8s.io/resourceclaims": ["get"], "/serviceaccounts/token": ["create"],
+    "events.k8s.io/events": ["create", "update", "patch"],
     "resource.k8s.io/resourceslices": ["get", "update", "patch", "delete", "list", "watch", "deletecollection"],
   ]
 
   private func isNeeded(by node: String, _ info: RequestInfo) async -> Bool {
     if info.selectsIngressCertificates || info.filteredForNodes != nil { return true }
-    if ["pods", "resourceslices"].contains(info.resource), info.name.isEmpty { return info.selectedNode == node }
+    if info.isLeaving { return info.group.isEmpty && info.subresource.isEmpty && info.name == node }
+    if info.resource == "events" { return reader.scheme().version.has(.eventsGroupInStandardRoles) }
+    if ["list", "watch", "deletecollection"].contains(info.verb) {
+      if info.resource == "resourceslices" { return info.selectedNode == node }
+      if info.resource == "pods", info.selectedNode == node { return true }
+    }
     let name = info.name.isEmpty ? info.selectedName : info.name
     guard !name.isEmpty else { return false }
     if ["resourceslices", "volumeattachments"].contains(info.resource) {
@@ -134,31 +145,26 @@ package struct NodeAuthorizer: Sendable {
   static func names(of resource: String, in pod: Value) -> Set<String> {
     // A node makes its mirror pods itself.
     if AnyObjectView(pod).annotations.has(ServiceAccountAdmission.mirrorAnnotation) { return [] }
-    let (spec, volumes) = (pod["spec"], pod["spec"]["volumes"].elements)
-    switch resource {
-    case "configmaps": return PodReferences(spec).configMaps
-    case "secrets":
-      let ofDrivers = volumes.flatMap(\.members).flatMap { [$0.value["nodePublishSecretRef"], $0.value["secretRef"]] }
-      return PodReferences(spec).secrets.union(ofDrivers.compactMap { $0["name"].string })
-    case "serviceaccounts": return [spec["serviceAccountName"].string ?? ""]
-    case "persistentvolumeclaims":
-      return Set(
-        volumes.compactMap { volume -> String? in
-          guard volume.has("ephemeral") else { return volume["persistentVolumeClaim"]["claimName"].string }
-          return "\(AnyObjectView(pod).name)-\(volume["name"].string ?? "")"
-        })
-    default: return Set(PodView(pod).resourceClaimNames)
+    return PodReferences.Resource(rawValue: resource).map(PodReferences(of: PodView(pod)).names(of:)) ?? []
+  }
+
+  /// Whether a driver needs a Secret to mount a volume of one of the node's pods.
+  private func isVolumeSecret(_ name: String, in namespace: String, _ node: String) -> Bool {
+    reader.cache.values(prefix: "/registry/persistentvolumes/").contains { volume in
+      Self.mountSecrets(of: volume["spec"]).contains { $0.name.string == name && $0.namespace.string == namespace }
+        && isClaimedByPod(on: node, volume)
     }
   }
 
-  /// Whether a CSI driver needs a Secret to mount a volume of one of the node's pods.
-  private func isVolumeSecret(_ name: String, in namespace: String, _ node: String) -> Bool {
-    reader.cache.values(prefix: "/registry/persistentvolumes/").contains { volume in
-      let driver: Value = volume["spec"]["csi"]
-      return ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"].contains { field in
-        driver[field]["name"].string == name && driver[field]["namespace"].string == namespace
-      } && isClaimedByPod(on: node, volume)
-    }
+  /// The Secrets in a PersistentVolume's spec, without those that only a CSI driver's controller uses.
+  private static func mountSecrets(of spec: Value) -> [(name: Value, namespace: Value)] {
+    func orOfClaim(_ namespace: Value) -> Value { namespace.isEmpty ? spec["claimRef"]["namespace"] : namespace }
+    let references: [Value] =
+      spec.has("csi")
+      ? ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"].map { spec["csi"][$0] }
+      : spec.members.map { $0.value["secretRef"] }
+    return references.map { ($0["name"], orOfClaim($0["namespace"])) }
+      + [(spec["azureFile"]["secretName"], orOfClaim(spec["azureFile"]["secretNamespace"]))]
   }
 
   /// A Secret that doesn't exist yet may be watched: cert-manager makes it after the Ingress.

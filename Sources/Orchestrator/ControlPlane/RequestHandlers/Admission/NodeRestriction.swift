@@ -1,52 +1,90 @@
 import KubeAPI
 import KubeSchema
+import TLSTrust
 
 /// The admission plugin NodeRestriction: a node writes only what belongs to it, so whoever takes a machine over can't
 /// speak for other nodes or their pods.
 ///
 /// | what | only |
 /// |---|---|
-/// | pods: create | what shows the node's own static pods, and refers to nothing |
+/// | pods: create | mirror pods: see `MirrorPodRestriction` |
 /// | pods: delete, evict, change the status | its own; no labels, by which others find pods, nor ResourceClaims |
-/// | nodes: create, change | itself; no taints, nor labels by which people choose where pods go |
-/// | volumes: create, delete | its own, for claims that were given to it: see `NodeVolume` |
-/// | leases, CSINodes, ResourceSlices: create | its own |
-/// | claims: change the status | what tells of a resize |
+/// | nodes | itself; no taints, owners or config source, nor labels by which people choose where pods go |
+/// | volumes | its own, for claims that were given to it: see `NodeVolume` |
+/// | leases, CSINodes; ResourceSlices: create, delete | its own |
+/// | claims | the status fields that report a resize |
+/// | signing requests for a node's certificates | with its own name |
+/// | tokens | see `TokenAudienceRestriction` |
 ///
-/// No role lifts these limits. `NodeAuthorizer` limits what nodes read. Source: Kubernetes, `NodeRestriction` in
-/// "Admission Control in Kubernetes".
+/// No role lifts these limits. `NodeAuthorizer` limits what nodes read. Source: Kubernetes' plugin of this name.
 struct NodeRestriction: Sendable {
+  private static let writeVerbs: Set<String> = ["create", "update", "patch", "delete", "deletecollection"]
+  /// These subresources open a connection and write nothing, whatever their HTTP method is.
+  private static let connections: Set<String> = ["exec", "attach", "portforward", "proxy"]
+  private static let nodeSigners: Set<String> = [
+    "kubernetes.io/kube-apiserver-client-kubelet", "kubernetes.io/kubelet-serving", "martlet.io/node-serving",
+  ]
+  /// The fields of a pod's status that name ResourceClaims, which its node may then read.
+  private static let claimFields: [String] = ["resourceClaimStatuses", "extendedResourceClaimStatus"]
+
   let reader: ObjectReader
 
-  /// Checks a write to something that is there.
-  ///
-  /// - Throws: 403 where it belongs to another node. 404 where it is absent: the write might find another node's.
+  // MARK: Requests
+
+  /// Checks a request's verb and path, before any handler reads its body.
   func checkWrite(by node: String, _ call: ResourceCall) async throws(StatusError) {
-    let verb = call.info.verb
-    guard call.resource.kind.group.isEmpty,
-      ["update", "patch", "delete"].contains(verb) || verb == "create" && !call.info.subresource.isEmpty
-    else { return }
-    switch call.resource.plural {
-    case "pods":
-      let pod = try await reader.find("", "pods", call.namespace, call.info.name)
-      guard let pod else { throw call.notFound }
-      guard PodView(pod).nodeName != node else { return }
-      let act =
-        switch call.info.subresource {
-        case "status": "update pod status for"
-        case "eviction": "evict"
-        default: "delete"
-        }
-      throw refusal(
-        call, "node \(quoted(node)) can only \(act) pods with spec.nodeName set to itself")
-    case "persistentvolumes":
-      let volume = try await reader.find("", "persistentvolumes", "", call.info.name)
-      guard let volume else { throw call.notFound }
-      guard NodeVolume.provisioner(ofVolume: volume) != node else { return }
-      throw refusal(call, "node \(quoted(node)) can only \(verb) its own volumes")
-    default: return
+    let (verb, subresource): (String, String) = (call.info.verb, call.info.subresource)
+    guard Self.writeVerbs.contains(verb), !Self.connections.contains(subresource) else { return }
+    if let why: String = Self.objection(to: call, by: node) {
+      throw .forbidden(call.resource.groupResource, name: call.info.name, why: why)
+    }
+    // The errors of a patch would reveal a foreign pod's fields, so the pod's node is checked before the patch runs.
+    guard call.resource.isPod, subresource == "status" else { return }
+    guard let pod: Value = try await reader.find("", "pods", call.namespace, call.info.name) else {
+      throw call.notFound
+    }
+    try Self.checkPod(call.info.name, on: PodView(pod).nodeName, to: "update pod status for", by: node)
+  }
+
+  private static func objection(to call: ResourceCall, by node: String) -> String? {
+    if node.isEmpty { return "could not determine node from user \(quoted(call.user.name))" }
+    let (verb, subresource): (String, String) = (call.info.verb, call.info.subresource)
+    switch (call.resource.kind.group, call.resource.plural) {
+    case ("", "pods") where subresource.isEmpty:
+      if verb == "create" || verb == "delete" { return nil }
+      let operation: String = verb == "deletecollection" ? "DELETECOLLECTION" : "UPDATE"
+      return "unexpected operation \(quoted(operation)), node \(quoted(node)) can only create and delete mirror pods"
+    case ("", "pods"):
+      if subresource == "status" || subresource == "eviction" { return nil }
+      return "unexpected pod subresource \(quoted(subresource)), only 'status' and 'eviction' are allowed"
+    case ("", "persistentvolumeclaims"): return subresource == "status" ? nil : "may only update PVC status"
+    case ("coordination.k8s.io", "leases") where call.namespace != "kube-node-lease":
+      return "can only access leases in the \"kube-node-lease\" system namespace"
+    // A new object's name is in the body.
+    default: return verb == "create" ? nil : objection(toName: call.info.name, in: call.resource, by: node)
     }
   }
+
+  /// A node has one object of each of these resources, with its own name.
+  private static func objection(toName name: String, in resource: ResourceDefinition, by node: String) -> String? {
+    if name == node { return nil }
+    return switch (resource.kind.group, resource.plural) {
+    case ("", "nodes"): "node \(quoted(node)) is not allowed to modify node \(quoted(name))"
+    case ("coordination.k8s.io", "leases"): "can only access node lease with the same name as the requesting node"
+    case ("storage.k8s.io", "csinodes"): "can only access CSINode with the same name as the requesting node"
+    default: nil
+    }
+  }
+
+  /// - Throws: 403 if the pod is not bound to the node.
+  static func checkPod(_ name: String, on bound: String?, to action: String, by node: String) throws(StatusError) {
+    if bound == node { return }
+    throw .forbidden(
+      GroupResource(group: "", resource: "pods"), name: name,
+      why: "node \(quoted(node)) can only \(action) pods with spec.nodeName set to itself")
+  }
+
+  // MARK: Creations
 
   /// Checks a new object.
   ///
@@ -54,81 +92,95 @@ struct NodeRestriction: Sendable {
   func checkCreation(
     of object: Value, by node: String, in resource: ResourceDefinition
   ) async throws(StatusError) {
-    let name = object["metadata"]["name"].string ?? ""
-    let why: String
+    guard let why: String = try await objection(toNew: object, by: node, in: resource) else { return }
+    throw .forbidden(resource.groupResource, name: Admission.nameForRefusals(of: object), why: why)
+  }
+
+  private func objection(
+    toNew object: Value, by node: String, in resource: ResourceDefinition
+  ) async throws(StatusError) -> String? {
+    if let why: String = Self.objection(toName: AnyObjectView(object).name, in: resource, by: node) { return why }
     switch (resource.kind.group, resource.plural) {
     case ("", "nodes"):
-      let labels = NodeLabels.forbidden(among: object["metadata"]["labels"].members.map(\.key))
-      if name != node {
-        why = "node \(quoted(node)) is not allowed to modify node \(quoted(name))"
-      } else if !labels.isEmpty {
-        why = "is not allowed to set the following labels: \(labels.joined(separator: ", "))"
-      } else {
-        return
-      }
-    case ("coordination.k8s.io", "leases"):
-      if name == node { return }
-      why = "can only access node lease with the same name as the requesting node"
-    case ("storage.k8s.io", "csinodes"):
-      if name == node { return }
-      why = "can only access CSINode with the same name as the requesting node"
-    case ("resource.k8s.io", "resourceslices"):
-      if object["spec"]["nodeName"].string == node { return }
-      why = "can only create ResourceSlice with the same NodeName as the requesting node"
+      if object["spec"].has("configSource") { return "node \(quoted(node)) is not allowed to set a configSource" }
+      let labels: [String] = NodeLabels.forbidden(among: object["metadata"]["labels"].members.map(\.key))
+      return labels.isEmpty ? nil : "is not allowed to set the following labels: \(labels.joined(separator: ", "))"
+    case ("resource.k8s.io", "resourceslices") where object["spec"]["nodeName"].string != node:
+      return "can only create ResourceSlice with the same NodeName as the requesting node"
+    case ("certificates.k8s.io", "certificatesigningrequests"):
+      guard Self.nodeSigners.contains(object["spec"]["signerName"].string ?? "") else { return nil }
+      guard let subject = CertificateSignerAdmission.subject(of: object) else { return "unable to parse csr" }
+      return subject.commonName == "system:node:\(node)"
+        ? nil : "can only create a node CSR with CN=system:node:\(node)"
     case ("", "pods"):
-      if !object["metadata"]["annotations"].has(ServiceAccountAdmission.mirrorAnnotation) {
-        why =
-          "pod does not have \(quoted(ServiceAccountAdmission.mirrorAnnotation)) annotation, "
-          + "node \(quoted(node)) can only create mirror pods"
-      } else if PodView(object).nodeName != node {
-        why = "node \(quoted(node)) can only create pods with spec.nodeName set to itself"
-      } else if let kind = Self.kindReferred(byMirror: object["spec"]) {
-        // What its pods refer to, a node may read.
-        why = "node \(quoted(node)) can not create pods that reference \(kind)"
-      } else {
-        return
+      if let why: String = MirrorPodRestriction.objection(to: PodView(object), by: node) { return why }
+      guard let own: Value = try await reader.find("", "nodes", "", node) else {
+        throw .notFound(GroupResource(group: "", resource: "nodes"), name: node)
       }
+      let named: String = object["metadata"]["ownerReferences"].elements.first?["uid"].string ?? ""
+      return named == NodeView(own).uid ? nil : "node \(node) UID mismatch: expected \(named) got \(NodeView(own).uid)"
     case ("", "persistentvolumes"):
       // A volume that names a claim becomes its, and draws the claim's pods to the volume's node.
       let reference = object["spec"]["claimRef"]
       let claim = try await reader.find(
         "", "persistentvolumeclaims", reference["namespace"].string ?? "", reference["name"].string ?? "")
-      if NodeVolume.provisioner(ofVolume: object) == node, let claim, NodeVolume.provisioner(ofClaim: claim) == node {
-        guard let rule = NodeVolume.unmetRule(of: object, by: node, for: VolumeClaimView(claim)) else { return }
-        why = "node \(quoted(node)) can only create volumes \(rule)"
-      } else {
-        why = "node \(quoted(node)) can only create its own volumes, for claims that it was selected for"
+      guard NodeVolume.provisioner(ofVolume: object) == node, let claim, NodeVolume.provisioner(ofClaim: claim) == node
+      else { return "node \(quoted(node)) can only create its own volumes, for claims that it was selected for" }
+      return NodeVolume.unmetRule(of: object, by: node, for: VolumeClaimView(claim)).map {
+        "node \(quoted(node)) can only create volumes \($0)"
       }
-    default: return
+    default: return nil
     }
-    throw .forbidden(resource.groupResource, name: Admission.nameForRefusals(of: object), why: why)
   }
 
-  /// Checks what becomes of an object that a node may change.
+  /// Keeps a node from gaining anything by leaving and registering again.
   ///
-  /// - Throws: 403 where it makes something of itself that draws pods to it, or of a pod what others look for.
+  /// - Parameter old: null for a registration.
+  func admitReturn(
+    of object: inout Value, from old: Value, by node: String, in resource: ResourceDefinition
+  ) async throws(StatusError) {
+    guard old.isNull || LeftNode.podCIDRs(of: object) != LeftNode.podCIDRs(of: old) else { return }
+    // This registration must not wait in a later step while the node deletes its present Node.
+    if old.isNull, try await reader.stored(at: ObjectReader.nodePrefix + node, of: resource) != nil {
+      throw .alreadyExists(resource.groupResource, name: node)
+    }
+    guard let left: LeftNode = try await LeftNode.find(node, reader) else { return }
+    if old.isNull { left.restore(into: &object) }
+    try await reader.syncCache()
+    let nodes: [Value] = reader.cache.values(prefix: ObjectReader.nodePrefix)
+    if let why: String = left.objection(toPodCIDRsOf: NodeView(object), among: nodes) {
+      throw .forbidden(resource.groupResource, name: node, why: why)
+    }
+  }
+
+  // MARK: Updates
+
+  /// Checks an update as the node sent it, including the fields that its subresource would discard.
   static func checkChange(
-    of object: Value, from old: Value, by node: String, in resource: ResourceDefinition, subresource: String
+    of object: Value, from old: Value, by node: String, in resource: ResourceDefinition
   ) throws(StatusError) {
     let (labels, before) = (object["metadata"]["labels"], old["metadata"]["labels"])
-    let keys = Set((labels.members + before.members).map(\.key)).filter { labels[$0] != before[$0] }
+    let keys: Set<String> =
+      labels == before ? [] : Set((labels.members + before.members).map(\.key)).filter { labels[$0] != before[$0] }
     let why: String
     switch (resource.kind.group, resource.plural) {
-    case ("", "pods") where subresource == "status" && !keys.isEmpty:
+    // `checkWrite` may have found an earlier pod of this name in the cache.
+    case ("", "pods") where PodView(old).nodeName != node:
+      why = "node \(quoted(node)) can only update pod status for pods with spec.nodeName set to itself"
+    case ("", "pods") where !keys.isEmpty:
       why = "node \(quoted(node)) cannot update labels through pod status"
     case ("", "pods") where claimFields.contains(where: { object["status"][$0] != old["status"][$0] }):
       why = "node \(quoted(node)) cannot update resource claim statuses"
+    case ("", "persistentvolumes") where NodeVolume.provisioner(ofVolume: old) != node:
+      why = "node \(quoted(node)) can only update its own volumes"
     case ("", "persistentvolumes") where object["spec"] != old["spec"] || !keys.isEmpty:
       why = "node \(quoted(node)) is not allowed to modify the spec or the labels of a volume"
-    case ("", "persistentvolumeclaims") where withoutResize(object["status"]) != withoutResize(old["status"]):
+    case ("", "persistentvolumeclaims")
+    where withoutResize(resource.current(object)) != withoutResize(resource.current(old)):
       why = "node \(quoted(node)) is not allowed to update fields other than status.quantity and status.conditions"
     case ("", "nodes"):
-      if object["spec"]["taints"] != old["spec"]["taints"] {
-        why = "node \(quoted(node)) is not allowed to modify taints"
-        break
-      }
-      if object["metadata"]["ownerReferences"] != old["metadata"]["ownerReferences"] {
-        why = "node \(quoted(node)) is not allowed to modify ownerReferences"
+      if let field: String = protectedField(changedIn: object, from: old, resource) {
+        why = "node \(quoted(node)) is not allowed to modify \(field)"
         break
       }
       let forbidden = NodeLabels.forbidden(among: keys)
@@ -139,8 +191,17 @@ struct NodeRestriction: Sendable {
     throw .forbidden(resource.groupResource, name: old["metadata"]["name"].string ?? "", why: why)
   }
 
-  /// The fields of a pod's status that name ResourceClaims, which its node may then read.
-  private static let claimFields: [String] = ["resourceClaimStatuses", "extendedResourceClaimStatus"]
+  private static func protectedField(changedIn node: Value, from old: Value, _ nodes: ResourceDefinition) -> String? {
+    func differs(_ part: String, _ field: String) -> Bool {
+      // An earlier release may have stored zeros that decoding drops today.
+      node[part][field] != old[part][field] && node[part][field] != nodes.current(old)[part][field]
+    }
+    if node["spec"].has("configSource"), differs("spec", "configSource") { return "configSource" }
+    if differs("spec", "taints") { return "taints" }
+    if differs("metadata", "ownerReferences") { return "ownerReferences" }
+    // A node that held up its own deletion could complete it later, and shed the taints that it got meanwhile.
+    return old["metadata"].has("deletionTimestamp") && differs("metadata", "finalizers") ? "finalizers" : nil
+  }
 
   /// A kubelet that doesn't know these fields leaves them out.
   static func keepClaims(of pod: inout Value, from old: Value) {
@@ -149,30 +210,42 @@ struct NodeRestriction: Sendable {
     }
   }
 
-  private static func withoutResize(_ status: Value) -> Value {
-    var status = status
+  /// The parts of a claim that a node may not change.
+  private static func withoutResize(_ claim: Value) -> [Value] {
+    var (metadata, status): (Value, Value) = (claim["metadata"], claim["status"])
+    for key in ["resourceVersion", "managedFields"] { metadata.remove(key) }
     for key in ["capacity", "conditions", "allocatedResources", "allocatedResourceStatuses"] { status.remove(key) }
-    return status
+    return [metadata, claim["spec"], status]
   }
 
-  /// What a pod refers to that a mirror pod may not; secrets and accounts are refused whoever makes it.
-  private static func kindReferred(byMirror spec: Value) -> String? {
-    if !PodReferences(spec).configMaps.isEmpty { return "configmaps" }
-    if !spec["resourceClaims"].isEmpty { return "resourceclaims" }
-    let claims = spec["volumes"].elements.contains { $0.has("persistentVolumeClaim") || $0.has("ephemeral") }
-    return claims ? "persistentvolumeclaims" : nil
-  }
+  // MARK: Deletions
 
-  private func refusal(_ call: ResourceCall, _ why: String) -> StatusError {
-    .forbidden(call.resource.groupResource, name: call.info.name, why: why)
+  /// Checks the very revision that is to be deleted, alone or as part of a collection.
+  static func checkDeletion(
+    of object: StoredObject, by node: String, in resource: ResourceDefinition
+  ) throws(StatusError) {
+    let why: String
+    switch (resource.kind.group, resource.plural) {
+    case ("", "pods"): return try checkPod(object.name, on: object.nodeName, to: "delete", by: node)
+    case ("", "persistentvolumes") where NodeVolume.provisioner(ofVolume: object.value) != node:
+      why = "node \(quoted(node)) can only delete its own volumes"
+    case ("resource.k8s.io", "resourceslices") where object.value["spec"]["nodeName"].string != node:
+      why = "can only delete ResourceSlice with the same NodeName as the requesting node"
+    default: return
+    }
+    throw .forbidden(resource.groupResource, name: object.name, why: why)
   }
 }
 
+extension ResourceDefinition {
+  var isNode: Bool { plural == "nodes" && kind.group.isEmpty }
+}
+
 extension UserInfo {
-  /// The node that this user is; nil for all others.
+  /// The node that this user is; nil for all others. The user `system:node:` is a node with an empty name.
   var nodeName: String? {
-    let prefix = "system:node:"
-    guard groups.contains("system:nodes"), name.hasPrefix(prefix) else { return nil }
-    return String(name.dropFirst(prefix.count))
+    let prefix: String.UTF8View = "system:node:".utf8
+    guard groups.contains("system:nodes"), name.utf8.starts(with: prefix) else { return nil }
+    return String(Substring(name.utf8.dropFirst(prefix.count)))
   }
 }

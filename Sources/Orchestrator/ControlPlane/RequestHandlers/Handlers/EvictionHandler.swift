@@ -19,13 +19,14 @@ struct EvictionHandler: Sendable {
     let kind = GroupVersionKind(group: "policy", version: "v1", kind: "Eviction")
     var eviction = try RequestBody.value(of: call.request, kind: kind)
     guard case .object = eviction else { throw .undecodable(kind, "the body is not an object") }
-    let name = eviction["metadata"]["name"].string ?? call.info.name
+    let name = eviction["metadata"]["name"].string ?? ""
     if name != call.info.name {
       throw .badRequest("name in URL does not match name in Eviction object")
     }
+    eviction = try await dynamicAdmission.admit(eviction, call, options)
     if eviction["deleteOptions"]["dryRun"].strings.contains("All") { options.isDryRun = true }
     guard let pod = try await reader.current(call) else { throw call.notFound }
-    eviction = try await dynamicAdmission.admit(eviction, call, options)
+    if let node = call.user.nodeName { try NodeRestriction.checkPod(name, on: pod.nodeName, to: "evict", by: node) }
     let given = eviction["deleteOptions"]
     var deletion = try DeleteOptions(sent: given.isNull ? [:] : given)
     // Before the budget is spent.

@@ -29,6 +29,7 @@ struct TokenRequestHandler: Sendable {
       throw .undecodable(Self.tokenKind, error.message)
     }
     guard let account = try await reader.current(call) else { throw call.notFound }
+    if let node = call.user.nodeName { try await restriction.check(request["spec"], by: node, call) }
     request = try await dynamicAdmission.admit(request, call, options)
     request["spec"].setDefault("expirationSeconds", to: 3600)
     if request["spec"]["audiences"].isEmpty {
@@ -47,9 +48,6 @@ struct TokenRequestHandler: Sendable {
       audiences: request["spec"]["audiences"].strings, issued: now.secondsSinceEpoch,
       expires: now.secondsSinceEpoch + seconds, identifier: environment.uid())
     try await bind(&claims, request["spec"]["boundObjectRef"], call)
-    try await restriction.check(
-      claims.audiences.filter { !tokens.audiences.contains($0) },
-      pod: request["spec"]["boundObjectRef"]["name"].string ?? "", call)
     // The answer tells the time that was asked for: the kubelet renews the token by it.
     let expires = Timestamp(secondsSinceEpoch: claims.expires)
     tokens.extend(&claims)
@@ -92,14 +90,15 @@ struct TokenRequestHandler: Sendable {
     if !errors.isEmpty { throw .invalid(Self.tokenKind, name: "", errors) }
   }
 
+  static func mismatch(of uid: String) -> String {
+    "the UID in the bound object reference (\(uid)) does not match the UID in record. "
+      + "The object might have been deleted and then recreated"
+  }
+
   /// Binds a token to an object: it is good for as long as that lives.
   private func bind(
     _ claims: inout ServiceAccountTokens.Claims, _ reference: Value, _ call: ResourceCall
   ) async throws(StatusError) {
-    let node = call.user.nodeName
-    if node != nil, reference["kind"] != "Pod" {
-      throw .forbidden(call.resource.groupResource, name: call.info.name, why: "token not bound to a pod")
-    }
     guard !reference.isNull else { return }
     let kind = reference["kind"].string ?? ""
     let name = reference["name"].string ?? ""
@@ -114,10 +113,7 @@ struct TokenRequestHandler: Sendable {
     let view = PodView(object)
     let uid = reference["uid"].string ?? ""
     if !uid.isEmpty, uid != view.uid {
-      throw .conflict(
-        GroupResource(group: "", resource: plural), name: name,
-        why: "the UID in the bound object reference (\(uid)) does not match the UID in record. "
-          + "The object might have been deleted and then recreated")
+      throw .conflict(GroupResource(group: "", resource: plural), name: name, why: Self.mismatch(of: uid))
     }
     claims.bound = (kind.lowercased(), name, view.uid)
     guard kind == "Pod" else { return }
@@ -126,11 +122,6 @@ struct TokenRequestHandler: Sendable {
       throw .badRequest(
         "cannot bind token for serviceaccount \(quoted(claims.account)) to pod running with "
           + "different serviceaccount name.")
-    }
-    if let node, node != view.nodeName {
-      throw .forbidden(
-        call.resource.groupResource, name: call.info.name,
-        why: "node requested token bound to a pod scheduled on a different node")
     }
     if !view.nodeName.isEmpty {
       let node = try await reader.find("", "nodes", "", view.nodeName)

@@ -21,16 +21,33 @@ package struct ObjectDeleter: Sendable {
   ) async throws(StatusError) -> WriteResult? {
     var options = options
     options.isIdempotent = deletion.revision == nil
+    let node: String? = options.author?.nodeName
     for _ in 0..<WritePipeline.Limits.attempts {
       guard let old = try await reader.stored(at: key, of: resource) else { return nil }
+      if let node { try NodeRestriction.checkDeletion(of: old, by: node, in: resource) }
       try await allocator.admitRelease(of: old, from: resource)
       try deletion.checkPreconditions(old, of: resource)
       var object = reader.cache.readValues.value(of: old)
       let before = object
       mark(&object, of: resource, deletion)
       let isComplete = object.isDeletionComplete
-      if object == before, !isComplete { return .unchanged(old) }
-      try await dynamicAdmission.admitDelete(of: old, from: resource, deletion, options)
+      let isUnchanged: Bool = object == before && !isComplete
+      // Admission also sees the repeated deletion of an object that only waits for its finalizers.
+      if !isUnchanged || before["metadata"]["deletionGracePeriodSeconds"] == 0 {
+        var shown: DeleteOptions = deletion
+        if resource.isPod, before["metadata"]["deletionTimestamp"].isNull {
+          shown.gracePeriodSeconds = object["metadata"]["deletionGracePeriodSeconds"].integer
+        }
+        try await dynamicAdmission.admitDelete(of: old, from: resource, shown, options)
+      }
+      if isUnchanged { return .unchanged(old) }
+      if resource.isNode, !options.isDryRun {
+        if node == nil {
+          try await LeftNode.forget(name, reader, pipeline)
+        } else if try await !LeftNode.save(old, of: resource, reader, pipeline) {
+          continue
+        }
+      }
       if isComplete {
         if let removed = try await pipeline.remove(old, of: resource, options) {
           guard resource.isPod else { return .deleted(removed) }
@@ -78,7 +95,7 @@ package struct ObjectDeleter: Sendable {
         object["status"]["phase"] = "Terminating"
         object["metadata"].remove("deletionGracePeriodSeconds")
       }
-      if resource.kind.kind == "CustomResourceDefinition" {
+      if resource.kind.kind == "CustomResourceDefinition", resource.kind.group == "apiextensions.k8s.io" {
         object["metadata"]["finalizers"].append(Value(CustomResourceDefinitionStrategy.finalizer))
         object.setCondition(
           "Terminating", status: "True", reason: "InstanceDeletionPending",

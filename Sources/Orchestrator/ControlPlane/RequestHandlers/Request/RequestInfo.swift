@@ -32,6 +32,8 @@ package struct RequestInfo: Sendable, Equatable {
   var selectsIngressCertificates: Bool = false
   /// Set where a node that makes this request gets the answer through `NodeReadFilter`.
   var filteredForNodes: NodeReadFilter.Resource?
+  /// Whether this is a deletion that claims to come from `martlet leave`. Any client can claim that: see `LeftNode`.
+  var isLeaving: Bool = false
   package var subresource = ""
   /// What follows the subresource: `proxy/some/path`.
   var rest: [String] = []
@@ -39,6 +41,7 @@ package struct RequestInfo: Sendable, Equatable {
   init(_ request: HTTPRequest) {
     self.init(method: request.method, target: request.target)
     filteredForNodes = NodeReadFilter.Resource(self, in: request)
+    isLeaving = verb == "delete" && resource == "nodes" && request.fields["User-Agent"] == "martlet-leave"
   }
 
   package init(method: String, target: RequestTarget) {

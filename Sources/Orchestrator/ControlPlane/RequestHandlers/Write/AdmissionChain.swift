@@ -53,8 +53,10 @@ package final class AdmissionChain: Sendable {
           try await nodeRestriction.checkCreation(of: state.object, by: node, in: write.resource)
         } else {
           if write.resource.isPod { NodeRestriction.keepClaims(of: &state.object, from: state.old) }
-          try Self.checkUpdate(by: node, write, state)
+          try NodeRestriction.checkChange(of: state.object, from: state.old, by: node, in: write.resource)
         }
+        guard write.subresource.isEmpty, write.resource.isNode else { continue }
+        try await nodeRestriction.admitReturn(of: &state.object, from: state.old, by: node, in: write.resource)
       case .managedFields:
         await Self.updateManagedFields(write, &state)
       case .mutatingPlugins where !write.isCreate:
@@ -108,7 +110,7 @@ package final class AdmissionChain: Sendable {
         try await plugins.admitResize(state.object, from: state.old, of: write.resource)
       case .escalationCheck:
         guard let author = write.options.author, escalation.concerns(write.resource, by: author) else { continue }
-        try await escalation.check(state.object, from: state.old, of: write.resource, by: author)
+        try await escalation.check(state.object, from: state.old, write, by: author)
       case .limitRanger:
         try plugins.admitAmounts(state.object, from: state.old, of: write.resource, namespace: write.namespace)
       case .priority:
@@ -138,20 +140,6 @@ package final class AdmissionChain: Sendable {
       state.object["spec"] != state.old["spec"]
     {
       state.old = write.resource.current(state.old)
-    }
-  }
-
-  private static func checkUpdate(by node: String, _ write: WriteRequest, _ state: WriteState) throws(StatusError) {
-    func check(_ object: Value) throws(StatusError) {
-      try NodeRestriction.checkChange(
-        of: object, from: state.old, by: node, in: write.resource, subresource: write.subresource)
-    }
-    do throws(StatusError) { try check(state.object) } catch {
-      // The strategy may discard the change, such as a stale spec in a status update. So check again after the strategy
-      // has run. The object is copied only if the first check fails.
-      var prepared = state.object
-      prepareForUpdate(&prepared, from: state.old, write)
-      try check(prepared)
     }
   }
 

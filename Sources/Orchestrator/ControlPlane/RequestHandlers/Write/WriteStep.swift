@@ -55,19 +55,18 @@ enum WriteStep: CaseIterable {
   /// Whether a write takes this step. A step may still find that the kind is none of its business.
   func applies(to write: WriteRequest) -> Bool {
     switch self {
-    case .defaulting, .ownerReferenceDeduplication, .prepare, .podSecurity, .warnings: true
+    case .defaulting, .ownerReferenceDeduplication, .prepare, .validation, .podSecurity, .warnings: true
     case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
     case .mutatingPlugins: write.isCreate || write.subresource.isEmpty
     case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
       write.options.author != nil
     case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)
-    case .olderBuildTaint: write.resource.plural == "nodes" && write.resource.kind.group.isEmpty
+    case .olderBuildTaint: write.resource.isNode
     case .claimStatus: write.subresource == "status" && write.resource.kind.group == "resource.k8s.io"
     case .resize: write.subresource == "resize"
     case .noOpDetection: !write.isCreate
     case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
     case .managedFields: write.fields != nil
-    case .validation: write.subresource != "finalize"
     case .timeZoneValidation, .priority: write.subresource.isEmpty
     case .limitRanger: write.subresource.isEmpty || write.subresource == "resize"
     }
