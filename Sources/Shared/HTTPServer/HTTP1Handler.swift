@@ -35,7 +35,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
   private let core: ListenerCore
   /// Responses are written from here, past the decoder: it takes no bytes on their way out.
   private let decoder: ChannelHandlerContext
-  private let facts: ConnectionFacts
+  private var peer: ConnectionPeer
   private var state = State.idle
   /// Closes the connection where the client is too slow in the current state.
   private let timeout: DeadlineTimer
@@ -58,9 +58,9 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     didSet { if buffered != oldValue { core.buffers.set(buffered.request + buffered.responses, for: decoder.channel) } }
   }
 
-  init(core: ListenerCore, facts: ConnectionFacts, decoder: ChannelHandlerContext) {
+  init(core: ListenerCore, peer: ConnectionPeer, decoder: ChannelHandlerContext) {
     self.core = core
-    self.facts = facts
+    self.peer = peer
     self.decoder = decoder
     timeout = DeadlineTimer(on: decoder.eventLoop)
     executor = EventLoopExecutor(decoder.eventLoop)
@@ -251,7 +251,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     var request = HTTPRequest(
       method: head.method.rawValue, target: target,
       fields: HTTPFields(head.headers.map { HTTPFields.Field(name: $0.name, value: $0.value) }),
-      body: body, connection: facts)
+      body: body, connection: peer.currentFacts(in: core))
     request.stream = stream
     let output = HTTP1Output(self, context, executor: core.policy.runsOnLoop(request) ? executor : nil)
     let task = Task(executorPreference: output.executor) { [run = core.handler, request] in

@@ -20,7 +20,7 @@ final class HTTP2Exchange: HTTP2Delegate {
   }
 
   private let core: ListenerCore
-  private let facts: ConnectionFacts
+  private var peer: ConnectionPeer
   private var streams: [StreamID: Stream] = [:]
   private let loop: any EventLoop
   private let executor: EventLoopExecutor
@@ -29,9 +29,9 @@ final class HTTP2Exchange: HTTP2Delegate {
   /// Handlers that have not returned yet.
   private var runningHandlers = 0
 
-  init(core: ListenerCore, facts: ConnectionFacts, loop: any EventLoop) {
+  init(core: ListenerCore, peer: ConnectionPeer, loop: any EventLoop) {
     self.core = core
-    self.facts = facts
+    self.peer = peer
     self.loop = loop
     executor = EventLoopExecutor(loop)
     timer = DeadlineTimer(on: loop)
@@ -68,7 +68,8 @@ final class HTTP2Exchange: HTTP2Delegate {
     }
     streams[stream] = Stream(
       request: HTTPRequest(
-        method: method, target: target, fields: Self.fields(of: headers), body: [], connection: facts))
+        method: method, target: target, fields: Self.fields(of: headers), body: [],
+        connection: peer.currentFacts(in: core)))
     if isStreamed { streams[stream]?.incoming = makeBody(handler, stream) }
     if endStream || isStreamed {
       dispatch(handler, stream)

@@ -70,8 +70,6 @@ public final class HTTPListener: Sendable {
   private let group: MultiThreadedEventLoopGroup
   private let onDrain: @Sendable () -> Void
   private let bound = Mutex<(any Channel)?>(nil)
-  /// What new connections are encrypted by; nil before `bind`, and without TLS.
-  private let context = Mutex<TLSContext?>(nil)
 
   /// - Parameters:
   ///   - address: a numeric address or a host name of this machine; `::` means all addresses.
@@ -106,10 +104,10 @@ public final class HTTPListener: Sendable {
       .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
       // Simple clients say so that their request is over. (TLS has a message of its own for it.)
       .childChannelOption(.allowRemoteHalfClosure, value: tls == nil)
-      .childChannelInitializer { [self] channel in
+      .childChannelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
           VanishedClients.closeWhenSilent(channel)
-          try core.install(on: channel, context: context.withLock { $0 })
+          try core.install(on: channel)
         }
       }
     let channel: any Channel
@@ -123,12 +121,13 @@ public final class HTTPListener: Sendable {
   }
 
   /// Encrypts connections that come from now on by another certificate; those that are open go on.
+  /// The new client CAs also apply to the next requests of open connections.
   ///
   /// Only for listeners that were made with TLS.
   /// - Throws: `HTTPServerError` where the certificate or key can't be used; then nothing changes.
   public func replaceTLS(by settings: TLSSettings) throws(HTTPServerError) {
     let new = try settings.makeContext(protocols: core.protocols)
-    context.withLock { $0 = new }
+    core.context.withLock { $0 = new }
   }
 
   /// The port that is open; nil before `bind`.
@@ -160,6 +159,8 @@ final class ListenerCore: Sendable {
   let buffers: BufferLedger
   /// The protocols offered by ALPN, preferred one first.
   let protocols = ["h2", "http/1.1"]
+  /// Encrypts new connections, and verifies the clients of all; nil before `bind`, and without TLS.
+  let context: Mutex<TLSContext?> = Mutex(nil)
 
   private struct State {
     var connections: [ObjectIdentifier: any Channel] = [:]
@@ -182,7 +183,7 @@ final class ListenerCore: Sendable {
   var isDraining: Bool { state.withLock { $0.isDraining } }
 
   /// Sets up an accepted connection, on its event loop.
-  func install(on channel: any Channel, context: TLSContext?) throws {
+  func install(on channel: any Channel) throws {
     let admitted = state.withLock { state in
       if state.isDraining || state.connections.count >= limits.connections { return false }
       state.connections[ObjectIdentifier(channel)] = channel
@@ -195,30 +196,27 @@ final class ListenerCore: Sendable {
     channel.closeFuture.whenComplete { [self] _ in
       state.withLock { $0.connections[ObjectIdentifier(channel)] = nil }
     }
-    if let context {
-      let (handshake, follower) = context.serverHandlers()
+    if let context = context.withLock({ $0 }) {
+      let (handshake, follower) = try context.serverHandlers()
       try channel.pipeline.syncOperations.addHandlers(DirectWriter(), handshake, follower)
       try channel.pipeline.syncOperations.addHandler(WriteSlicer())
       try channel.pipeline.syncOperations.addHandler(
-        ProtocolChooser(core: self, tls: handshake))
+        ProtocolChooser(core: self, tls: context, verifier: follower))
     } else {
-      try installHTTP1(
-        on: channel,
-        facts: ConnectionFacts(
-          peerAddress: channel.peerText, isSecure: false, clientCertificate: nil))
+      try installHTTP1(on: channel, peer: ConnectionPeer(address: channel.peerText, context: nil, chain: nil))
     }
   }
 
-  func installHTTP1(on channel: any Channel, facts: ConnectionFacts) throws {
+  func installHTTP1(on channel: any Channel, peer: ConnectionPeer) throws {
     let pipeline = channel.pipeline.syncOperations
     // A decoder that gives up its unread bytes: an upgraded connection may have sent some behind its request.
     let decoder = ByteToMessageHandler(HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes))
     try pipeline.addHandler(decoder)
-    try pipeline.addHandler(HTTP1Handler(core: self, facts: facts, decoder: try pipeline.context(handler: decoder)))
+    try pipeline.addHandler(HTTP1Handler(core: self, peer: peer, decoder: try pipeline.context(handler: decoder)))
   }
 
-  func installHTTP2(on channel: any Channel, facts: ConnectionFacts) throws {
-    let exchange = HTTP2Exchange(core: self, facts: facts, loop: channel.eventLoop)
+  func installHTTP2(on channel: any Channel, peer: ConnectionPeer) throws {
+    let exchange = HTTP2Exchange(core: self, peer: peer, loop: channel.eventLoop)
     let handler = exchange.makeHandler()
     let pipeline = channel.pipeline.syncOperations
     try pipeline.addHandler(handler)
@@ -250,14 +248,16 @@ private final class ProtocolChooser: ChannelInboundHandler, RemovableChannelHand
   typealias InboundIn = ByteBuffer
 
   private let core: ListenerCore
-  private let tls: NIOSSLServerHandler
+  private let tls: TLSContext
+  private let verifier: PeerVerifier
   private var timeout: Scheduled<Void>?
   /// Bytes that came with the handshake's last flight.
   private var held: [NIOAny] = []
 
-  init(core: ListenerCore, tls: NIOSSLServerHandler) {
+  init(core: ListenerCore, tls: TLSContext, verifier: PeerVerifier) {
     self.core = core
     self.tls = tls
+    self.verifier = verifier
   }
 
   func handlerAdded(context: ChannelHandlerContext) {
@@ -294,14 +294,12 @@ private final class ProtocolChooser: ChannelInboundHandler, RemovableChannelHand
       context.fireUserInboundEventTriggered(event)
       return
     }
-    let facts = ConnectionFacts(
-      peerAddress: context.channel.peerText, isSecure: true,
-      clientCertificate: try? tls.peerCertificate?.toDERBytes())
+    let peer: ConnectionPeer = ConnectionPeer(address: context.channel.peerText, context: tls, chain: verifier.chain)
     do {
       if negotiated == "h2" {
-        try core.installHTTP2(on: context.channel, facts: facts)
+        try core.installHTTP2(on: context.channel, peer: peer)
       } else {
-        try core.installHTTP1(on: context.channel, facts: facts)
+        try core.installHTTP1(on: context.channel, peer: peer)
       }
       context.pipeline.syncOperations.removeHandler(self, promise: nil)
     } catch {

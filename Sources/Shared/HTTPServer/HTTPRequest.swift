@@ -31,9 +31,12 @@ public struct ConnectionFacts: Sendable {
   public var peerAddress: String
   /// True where the connection is encrypted.
   public var isSecure: Bool
-  /// The client's certificate, DER encoded. Its chain was verified against `TLSSettings.clientRoots`;
-  /// nil where the client showed none.
+  /// Whether the handshake's client certificate has since expired or lost its CA. `clientCertificate` is then nil.
+  public var hasEndedCertificate: Bool = false
+  /// The client's certificate in DER, if its chain led to the current `TLSSettings.clientRoots` when the request came.
   public var clientCertificate: [UInt8]?
+  /// When `clientCertificate` or a CA above it expires, in seconds since 1970; 0 without a certificate.
+  public var chainExpiry: Int64 = 0
 
   public init(peerAddress: String, isSecure: Bool, clientCertificate: [UInt8]?) {
     self.peerAddress = peerAddress

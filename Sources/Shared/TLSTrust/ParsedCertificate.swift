@@ -5,22 +5,34 @@ import Primitives
 /// A certificate with the facts that decide whether it is trusted.
 ///
 /// The class is `Sendable` because BoringSSL never changes a parsed certificate.
-final class ParsedCertificate: @unchecked Sendable {
-  /// RFC 5280 limits a common name to 64 characters, but Go issues longer ones, such as those of Kubernetes' nodes.
-  private static let commonNameBytes: Int = 1024
-
+public final class ParsedCertificate: @unchecked Sendable {
   let der: [UInt8]
   let facts: cx509_facts
-  private let handle: OpaquePointer
+  let handle: OpaquePointer
 
   /// Nil for a certificate with malformed fields or extensions.
-  init?(_ certificate: NIOSSLCertificate) {
+  public init?(der: [UInt8]) {
     var facts: cx509_facts = cx509_facts()
-    guard let der = try? certificate.toDERBytes(), let handle = cx509_parse(der, der.count, &facts) else { return nil }
+    guard let handle = cx509_parse(der, der.count, &facts) else { return nil }
     (self.der, self.facts, self.handle) = (der, facts, handle)
   }
 
+  public convenience init?(_ certificate: NIOSSLCertificate) {
+    guard let der = try? certificate.toDERBytes() else { return nil }
+    self.init(der: der)
+  }
+
   deinit { cx509_free(handle) }
+
+  /// Nil if the subject is malformed.
+  public var subject: CertificateSubject? { name(ofIssuer: false) }
+  /// Seconds since 1970.
+  public var expiry: Int64 { facts.not_after }
+
+  public func hasIssuer(of other: ParsedCertificate) -> Bool { cx509_has_same_issuer(handle, other.handle) }
+  public func hasSubjectAndKey(of other: ParsedCertificate) -> Bool {
+    cx509_has_same_subject_and_key(handle, other.handle)
+  }
 
   func namesIssuer(_ issuer: ParsedCertificate) -> Bool { cx509_names_issuer(handle, issuer.handle) }
   func isSigned(by issuer: ParsedCertificate) -> Bool { cx509_is_signed_by(handle, issuer.handle) }
@@ -33,9 +45,11 @@ final class ParsedCertificate: @unchecked Sendable {
   func quotedName(ofIssuer: Bool) -> String? { commonName(ofIssuer: ofIssuer)?.debugDescription }
 
   func commonName(ofIssuer: Bool) -> String? {
-    var text: [UInt8] = Array(repeating: 0, count: Self.commonNameBytes)
-    cx509_common_name(handle, ofIssuer, &text, Int32(Self.commonNameBytes))
-    return text[0] == 0 ? nil : String(decoding: text.prefix { $0 != 0 }, as: UTF8.self)
+    name(ofIssuer: ofIssuer).flatMap { $0.commonName.isEmpty ? nil : $0.commonName }
+  }
+
+  private func name(ofIssuer: Bool) -> CertificateSubject? {
+    withExtendedLifetime(self) { CertificateSubject(name: cx509_name(handle, ofIssuer)) }
   }
 }
 
@@ -44,7 +58,7 @@ extension NIOSSLCertificate {
   public var subjectCommonName: String? { ParsedCertificate(self)?.commonName(ofIssuer: false) }
 
   /// The host names and the addresses among the alternative names. Like Go, Martlet ignores the common name.
-  var hosts: (names: [String], addresses: [IPAddress]) {
+  public var hosts: (names: [String], addresses: [IPAddress]) {
     var hosts: (names: [String], addresses: [IPAddress]) = ([], [])
     for name in _subjectAlternativeNames() {
       if name.nameType == .dnsName { hosts.names.append(String(decoding: name.contents, as: UTF8.self)) }

@@ -1,14 +1,15 @@
+import Glibc
 import NIOCore
 import NIOSSL
-import NIOTLS
 import Primitives
+import Synchronization
 
 /// Adds TLS to connections, and verifies their peers with a ``TrustStore``.
 ///
 /// Every TLS client of Martlet, and every server that asks for client certificates, goes through this type. Of a
 /// configuration, `trustRoots` and `additionalTrustRoots` say whom to trust, and `certificateVerification` says whether
 /// certificates and host names are verified.
-public struct TLSContext: Sendable {
+public final class TLSContext: Sendable {
   /// BoringSSL's defaults, with P-521 and Ed25519, which Go accepts too.
   private static let signatureAlgorithms: [SignatureAlgorithm] = [
     .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
@@ -17,7 +18,7 @@ public struct TLSContext: Sendable {
   /// In TLS 1.2, the curve of a certificate's key must be among these.
   private static let curves: [NIOTLSCurve] = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
 
-  private let context: NIOSSLContext
+  private let epoch: Mutex<SessionEpoch>
   /// Nil if any certificate is accepted.
   private let trust: TrustStore?
   private let verifiesHost: Bool
@@ -28,19 +29,21 @@ public struct TLSContext: Sendable {
     configuration.verifySignatureAlgorithms = Self.signatureAlgorithms
     configuration.curves = Self.curves
     verifiesHost = configuration.certificateVerification == .fullVerification
+    let first: SessionEpoch
     do {
       trust = configuration.certificateVerification == .none ? nil : try Self.trust(of: configuration, origin: origin)
       // BoringSSL needs the roots only to name them to clients, and swift-nio-ssl would check the host a second time.
       if !configuration.sendCANameList { configuration.trustRoots = .certificates([]) }
       configuration.additionalTrustRoots = []
       if verifiesHost { configuration.certificateVerification = .noHostnameVerification }
-      context = try NIOSSLContext(configuration: configuration)
+      first = try SessionEpoch(configuration)
     } catch {
       throw TLSConfigurationError(
         "the certificate or its key can't be used: \(ConnectionFailureText.plain("\(error)"))"
       )
       .caused(by: error)
     }
+    epoch = Mutex(first)
   }
 
   private static func trust(of configuration: TLSConfiguration, origin: String) throws -> TrustStore {
@@ -63,48 +66,37 @@ public struct TLSContext: Sendable {
   ///
   /// - Parameter host: the name or address that the server's certificate must cover. A name is also sent by SNI. Nil
   ///   suits only a configuration that verifies no host.
-  public func clientHandlers(for host: String?) throws -> [any ChannelHandler] {
+  public func clientHandlers(for host: String?, revoked: RevocationList? = nil) throws -> [any ChannelHandler] {
     let name: String? = host.flatMap {
       IPAddress(host: $0) == nil ? String($0.dropLast($0.hasSuffix(".") ? 1 : 0)) : nil
     }
-    let handshake: Handshake = Handshake(trust: trust, peer: .server(host: verifiesHost ? host ?? "" : nil))
-    guard trust != nil else { return [try NIOSSLClientHandler(context: context, serverHostname: name), handshake] }
+    let context: NIOSSLContext = epoch.withLock { $0.context }
+    let verifier: PeerVerifier = PeerVerifier(
+      trust: trust, revoked: revoked, peer: .server(host: verifiesHost ? host ?? "" : nil), epoch: nil)
+    guard trust != nil else { return [try NIOSSLClientHandler(context: context, serverHostname: name), verifier] }
     return [
-      try NIOSSLClientHandler(context: context, serverHostname: name, customVerificationCallback: handshake.verify),
-      handshake,
+      try NIOSSLClientHandler(context: context, serverHostname: name, customVerificationCallback: verifier.verify),
+      verifier,
     ]
   }
 
   /// The handlers for an accepted connection: the one that encrypts, and the one that must follow it.
-  public func serverHandlers() -> (tls: NIOSSLServerHandler, follower: any ChannelHandler) {
-    let handshake: Handshake = Handshake(trust: trust, peer: .client)
-    guard trust != nil else { return (NIOSSLServerHandler(context: context), handshake) }
-    return (NIOSSLServerHandler(context: context, customVerificationCallback: handshake.verify), handshake)
-  }
-}
-
-/// Verifies one peer, and passes the reason for a refusal down the pipeline, which swift-nio-ssl would drop. It leaves
-/// the pipeline once the handshake has succeeded.
-private final class Handshake: ChannelInboundHandler, RemovableChannelHandler {
-  typealias InboundIn = ByteBuffer
-
-  private let trust: TrustStore?
-  private let peer: TrustStore.Role
-  private var refusal: CertificateRefusal?
-
-  init(trust: TrustStore?, peer: TrustStore.Role) { (self.trust, self.peer) = (trust, peer) }
-
-  func verify(_ chain: [NIOSSLCertificate], _ promise: EventLoopPromise<NIOSSLVerificationResult>) {
-    refusal = trust?.refusal(of: chain, as: peer)
-    promise.succeed(refusal == nil ? .certificateVerified : .failed)
-  }
-
-  func errorCaught(context: ChannelHandlerContext, error: any Error) { context.fireErrorCaught(refusal ?? error) }
-
-  func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-    context.fireUserInboundEventTriggered(event)
-    if case .handshakeCompleted? = event as? TLSUserEvent {
-      context.pipeline.syncOperations.removeHandler(self, promise: nil)
+  public func serverHandlers(revoked: RevocationList? = nil) throws -> (
+    tls: NIOSSLServerHandler, follower: PeerVerifier
+  ) {
+    let epoch: SessionEpoch = try epoch.withLock { epoch in
+      if epoch.hasEnded(at: Int64(time(nil))) { epoch = try SessionEpoch(epoch.context.configuration) }
+      return epoch
     }
+    let verifier: PeerVerifier = PeerVerifier(trust: trust, revoked: revoked, peer: .client, epoch: epoch)
+    guard trust != nil else { return (NIOSSLServerHandler(context: epoch.context), verifier) }
+    return (NIOSSLServerHandler(context: epoch.context, customVerificationCallback: verifier.verify), verifier)
+  }
+
+  /// Verifies the client of an open connection again, which another context may have accepted.
+  ///
+  /// - Returns: nil if the client is no longer trusted.
+  public func verifyAgain(_ chain: VerifiedChain, now: Int64) -> VerifiedChain? {
+    try? trust?.verify(chain.leaf, intermediates: chain.intermediates, as: .client, now: now).get()
   }
 }

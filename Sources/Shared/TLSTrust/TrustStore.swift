@@ -14,10 +14,10 @@ import Primitives
 // The design. Every certificate of a bundle is an anchor, whoever has signed it. A peer is trusted if its certificate
 // is an anchor, or if some path of signatures leads from it, through the other certificates that it has sent, to an
 // anchor. All paths are tried, since a renewed CA has the name of its predecessor. Every certificate on the path,
-// including the anchor, must be within its dates and allow the peer's role.
+// including the anchor, must be within its dates, allow the peer's role, and not be revoked.
 //
 // Left out: certificate policies, which Go enforces since 1.24 if a CA's policy constraints demand one. Like Go, this
-// verifier doesn't ask for revocations.
+// verifier fetches no revocation lists.
 
 /// The certificates that a client or a server trusts.
 public struct TrustStore: Sendable {
@@ -38,9 +38,10 @@ public struct TrustStore: Sendable {
   private var anchors: [ParsedCertificate]
   /// Names the anchors in messages, as in "the CAs in ca.crt".
   private var origin: String
+  var revoked: RevocationList?
 
   public init(_ certificates: [NIOSSLCertificate], origin: String = "the trusted CAs") {
-    (anchors, self.origin) = (certificates.compactMap(ParsedCertificate.init), origin)
+    (anchors, self.origin) = (certificates.compactMap { ParsedCertificate($0) }, origin)
   }
 
   func adding(_ other: TrustStore) -> TrustStore {
@@ -54,32 +55,55 @@ public struct TrustStore: Sendable {
   public func refusal(of chain: [NIOSSLCertificate], as role: Role, now: Int64 = Int64(time(nil)))
     -> CertificateRefusal?
   {
-    guard let own = chain.first, let leaf = ParsedCertificate(own) else {
-      return CertificateRefusal(.invalid, "the certificate is missing or malformed")
+    guard case .failure(let refusal) = verify(chain, as: role, now: now) else { return nil }
+    return refusal
+  }
+
+  func verify(_ chain: [NIOSSLCertificate], as role: Role, now: Int64) -> Result<VerifiedChain, CertificateRefusal> {
+    let encoded: [[UInt8]] = chain.map { (try? $0.toDERBytes()) ?? [] }
+    return verify(encoded.first ?? [], intermediates: Array(encoded.dropFirst()), as: role, now: now).flatMap {
+      guard case .server(let host?) = role, !chain[0].isValid(for: host) else { return .success($0) }
+      return .failure(Self.wrongName(chain[0], for: host))
+    }
+  }
+
+  /// Verifies certificates in DER, except for a server's host name.
+  func verify(_ own: [UInt8], intermediates: [[UInt8]], as role: Role, now: Int64)
+    -> Result<VerifiedChain, CertificateRefusal>
+  {
+    guard let leaf = ParsedCertificate(der: own) else {
+      return .failure(CertificateRefusal(.invalid, "the certificate is missing or malformed"))
     }
     var search: PathSearch = PathSearch(
-      anchors: anchors, intermediates: chain.dropFirst().compactMap(ParsedCertificate.init), role: role, now: now)
-    if let fault = search.fault(of: leaf) {
-      return CertificateRefusal(.invalid, "\(leaf.title) can't be used: \(fault)")
+      anchors: anchors, intermediates: intermediates.compactMap { ParsedCertificate(der: $0) }, role: role, now: now,
+      revoked: revoked)
+    if let fault = search.fault(ofLeaf: leaf) {
+      return .failure(CertificateRefusal(.invalid, "\(leaf.title) can't be used: \(fault)"))
     }
-    guard anchors.contains(where: { $0.der == leaf.der }) || search.leadsToAnchor([leaf]) else {
+    guard let path = anchors.contains(where: { $0.der == own }) ? [leaf] : search.pathToAnchor([leaf]) else {
       let issuer: String = leaf.quotedName(ofIssuer: true).map { "its issuer \($0)" } ?? "its issuer"
-      return search.firstFault.map { CertificateRefusal(.invalid, $0) }
-        ?? CertificateRefusal(.unknownCA, "\(leaf.title) is not signed by any of \(origin): \(issuer) is an unknown CA")
+      let unknown: String = "\(leaf.title) is not signed by any of \(origin): \(issuer) is an unknown CA"
+      return .failure(
+        CertificateRefusal(search.firstFault == nil ? .unknownCA : .invalid, search.firstFault ?? unknown))
     }
-    guard case .server(let host?) = role, !own.isValid(for: host) else { return nil }
+    let expiry: Int64 = path.reduce(.max) { min($0, $1.expiry) }
+    return .success(VerifiedChain(leaf: own, intermediates: intermediates, expiry: expiry))
+  }
+
+  private static func wrongName(_ own: NIOSSLCertificate, for host: String) -> CertificateRefusal {
+    let title: String = ParsedCertificate(own)?.title ?? "the certificate"
     let hosts: [String] = own.hosts.names.map(\.debugDescription) + own.hosts.addresses.map(\.description)
     let others: String =
       hosts.isEmpty
       ? "it has no subject alternative names, and its common name doesn't count"
       : "its names are " + hosts.prefix(Limits.shownNames).joined(separator: ", ")
-    return CertificateRefusal(.wrongName, "\(leaf.title) is not valid for \(host): \(others)")
+    return CertificateRefusal(.wrongName, "\(title) is not valid for \(host): \(others)")
   }
 
   /// Why no peer will accept a certificate in this role, whoever has signed it; nil if it shows no fault by itself.
   public static func fault(of certificate: NIOSSLCertificate, as role: Role) -> String? {
     guard let parsed = ParsedCertificate(certificate) else { return "it is malformed" }
-    return PathSearch(anchors: [], intermediates: [], role: role, now: Int64(time(nil))).fault(of: parsed)
+    return PathSearch(anchors: [], intermediates: [], role: role, now: Int64(time(nil))).fault(ofLeaf: parsed)
   }
 }
 
@@ -89,14 +113,18 @@ private struct PathSearch {
   let intermediates: [ParsedCertificate]
   let role: TrustStore.Role
   let now: Int64
+  var revoked: RevocationList?
   /// What was wrong with the first CA that had really signed a certificate of the path.
   var firstFault: String?
   var signatureChecks: Int = 0
 
   /// - Parameter path: the peer's certificate and the CAs above it that have been accepted so far.
-  mutating func leadsToAnchor(_ path: [ParsedCertificate]) -> Bool {
-    anchors.contains { accepts($0, above: path, isAnchor: true) }
-      || intermediates.contains { accepts($0, above: path, isAnchor: false) && leadsToAnchor(path + [$0]) }
+  mutating func pathToAnchor(_ path: [ParsedCertificate]) -> [ParsedCertificate]? {
+    for anchor in anchors where accepts(anchor, above: path, isAnchor: true) { return path + [anchor] }
+    for issuer in intermediates where accepts(issuer, above: path, isAnchor: false) {
+      if let whole = pathToAnchor(path + [issuer]) { return whole }
+    }
+    return nil
   }
 
   private mutating func accepts(_ issuer: ParsedCertificate, above path: [ParsedCertificate], isAnchor: Bool) -> Bool {
@@ -124,8 +152,17 @@ private struct PathSearch {
     return path.allSatisfy(issuer.permitsNames) ? nil : "its name constraints exclude a name of the certificate"
   }
 
-  func fault(of certificate: ParsedCertificate) -> String? {
-    if now > certificate.facts.not_after { return "it expired on \(Self.text(certificate.facts.not_after))" }
+  func fault(ofLeaf leaf: ParsedCertificate) -> String? {
+    if case .client = role, leaf.subject == nil { return "its subject is malformed" }
+    // etcd refuses a peer for any revoked certificate that it presents, even if no path needs that certificate.
+    if let other = intermediates.first(where: { revoked?.contains($0) == true }) { return "\(other.title) is revoked" }
+    return fault(of: leaf)
+  }
+
+  private func fault(of certificate: ParsedCertificate) -> String? {
+    if revoked?.contains(certificate) == true { return "it is revoked" }
+    // Go compares nanoseconds, so a certificate is already expired during the second that it names.
+    if now >= certificate.facts.not_after { return "it expired on \(Self.text(certificate.facts.not_after))" }
     if now < certificate.facts.not_before { return "it is not valid before \(Self.text(certificate.facts.not_before))" }
     if certificate.facts.has_unknown_critical_extension { return "it has an unknown critical extension" }
     switch (role, certificate.facts.is_for_servers, certificate.facts.is_for_clients) {

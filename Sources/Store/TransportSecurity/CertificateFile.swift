@@ -1,41 +1,33 @@
 import NIOSSL
 import Primitives
-import SwiftASN1
 import TLSTrust
-import X509
 
 /// A server's chain or a list of CAs, for predicting what clients will make of it. It authenticates nobody.
 public struct CertificateFile: Equatable {
   /// Never empty. A chain begins with the server's own.
-  private let certificates: [Certificate]
+  private let certificates: [ParsedCertificate]
   /// The same certificates, in the form that a ``TrustStore`` takes.
   private let chain: [NIOSSLCertificate]
 
   public init(_ path: String) throws {
     chain = try TLSFile.certificates(path)
-    do { certificates = try chain.map { try Certificate(derEncoded: $0.toDERBytes()) } } catch {
-      throw TransportSecurityError("cannot parse a certificate in \(path): \(error)").caused(by: error)
+    certificates = chain.compactMap { ParsedCertificate($0) }
+    guard certificates.count == chain.count else {
+      throw TransportSecurityError("cannot parse a certificate in \(path)")
     }
   }
+
+  public static func == (a: Self, b: Self) -> Bool { a.chain == b.chain }
 
   /// Why the certificate's dates or key usage rule it out for a server; nil if they don't.
   public var refusalAsServer: String? { TrustStore.fault(of: chain[0], as: .server(host: nil)) }
 
   /// The alternative names. Go's clients ignore the common name.
-  public var hosts: [String] {
-    guard let names = try? certificates[0].extensions.subjectAlternativeNames else { return [] }
-    return names.compactMap { name in
-      switch name {
-      case .dnsName(let host): host
-      case .ipAddress(let address): IPAddress(bytes: address.bytes)?.description
-      default: nil
-      }
-    }
-  }
+  public var hosts: [String] { chain[0].hosts.names + chain[0].hosts.addresses.map(\.description) }
 
   public func isValid(for host: String) -> Bool { chain[0].isValid(for: host) }
 
-  public func hasIssuer(of other: CertificateFile) -> Bool { certificates[0].issuer == other.certificates[0].issuer }
+  public func hasIssuer(of other: CertificateFile) -> Bool { certificates[0].hasIssuer(of: other.certificates[0]) }
 
   /// Whether a peer that trusts `roots` accepts this chain, in a role that the certificate allows. A certificate that
   /// allows none has a fault of its own, which `refusalAsServer` reports.
@@ -48,8 +40,9 @@ public struct CertificateFile: Equatable {
 
   /// The CAs that `other` lacks. One that was renewed with the same key counts as the same.
   public func subjects(missingFrom other: CertificateFile) -> [String] {
-    certificates.filter { own in
-      !other.certificates.contains { $0.subject == own.subject && $0.publicKey == own.publicKey }
-    }.map { "\($0.subject)" }
+    certificates.filter { !other.certificates.contains(where: $0.hasSubjectAndKey) }.map { ca in
+      (["CN=\(ca.subject?.commonName ?? "")"] + (ca.subject?.organizations ?? []).map { "O=\($0)" }).joined(
+        separator: ",")
+    }
   }
 }

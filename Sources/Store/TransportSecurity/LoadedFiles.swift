@@ -9,7 +9,6 @@ struct LoadedFiles {
   let server: TLSContext?
   /// For connections that are opened.
   let client: TLSContext
-  let revoked: RevocationList?
 
   init(_ options: TLSOptions) throws {
     func chain(_ certificate: String?, _ key: String?) throws -> (
@@ -60,14 +59,6 @@ struct LoadedFiles {
     }
     if options.isSelfSigned { configuration.certificateVerification = .none }
     client = try context(configuration)
-
-    revoked = try options.revocationFile.map { file in
-      let bytes = try TLSFile.read(file, mayBeDER: true)
-      guard let list = try? RevocationList(bytes) else {
-        throw TransportSecurityError("\(file) holds no certificate revocation list in PEM or DER form")
-      }
-      return list
-    }
   }
 }
 
@@ -82,10 +73,14 @@ struct FileStamps: Equatable {
   private let stamps: [Stamp?]
 
   init(_ options: TLSOptions) {
-    stamps = [
+    self.init([
       options.certificateFile, options.keyFile, options.clientCertificateFile,
-      options.clientKeyFile, options.trustedCAFile, options.revocationFile,
-    ].map { path in
+      options.clientKeyFile, options.trustedCAFile,
+    ])
+  }
+
+  init(_ paths: [String?]) {
+    stamps = paths.map { path in
       guard let path else { return nil }
       var status = stat()
       guard stat(path, &status) == 0 else { return nil }

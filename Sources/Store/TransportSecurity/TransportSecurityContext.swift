@@ -2,15 +2,16 @@ import Logging
 import NIOCore
 import NIOSSL
 import NIOTLS
+import Primitives
 import Synchronization
 import TLSTrust
 
 /// Secures the connections of one port by TLS.
 ///
-/// Certificates, keys and revocation lists are files that change while a member runs: they are looked at
+/// Certificates, keys and CAs are files that change while a member runs: they are looked at
 /// again when a connection is made, at most once a second, and what is new counts for that connection and
 /// those after it. Files that can't be read, or don't fit each other (a certificate written a moment before
-/// its key), leave what was there before in force.
+/// its key), leave what was there before in force. ``RevocationFile`` has stricter rules.
 public final class TransportSecurityContext: Sendable {
   private struct State {
     var files: LoadedFiles
@@ -22,6 +23,7 @@ public final class TransportSecurityContext: Sendable {
   public let options: TLSOptions
   private let log: Logger
   private let connections: ConnectionLog
+  private let revocations: RevocationFile?
   private let state: Mutex<State>
 
   /// Reads the files.
@@ -32,6 +34,7 @@ public final class TransportSecurityContext: Sendable {
     self.options = options
     self.log = log
     connections = ConnectionLog(log, endpoint: endpoint)
+    revocations = try options.revocationFile.map(RevocationFile.init)
     let stamps = FileStamps(options)
     state = Mutex(
       State(
@@ -52,12 +55,17 @@ public final class TransportSecurityContext: Sendable {
     guard let context = files.server else {
       throw TransportSecurityError("there is no certificate to serve TLS with")
     }
-    let (handler, follower) = context.serverHandlers()
+    let revoked: RevocationList?
+    do { revoked = try revocations?.current() } catch {
+      connections.ended(channel.remoteAddress, "\(error)")
+      throw error
+    }
+    let (handler, follower) = try context.serverHandlers(revoked: revoked)
     try channel.pipeline.syncOperations.addHandlers(
       [
         handler, follower,
         HandshakeGuard(
-          options: options, revoked: files.revoked, verifies: options.verifiesClients,
+          options: options, verifies: options.verifiesClients,
           onFailure: connections.ended, onIdentity: onIdentity),
       ], position: position)
   }
@@ -66,10 +74,11 @@ public final class TransportSecurityContext: Sendable {
   public func secureDialled(_ channel: any Channel, host: String) throws {
     let files = current()
     let pipeline = channel.pipeline.syncOperations
-    try pipeline.addHandlers(files.client.clientHandlers(for: host))
+    // etcd checks no list when it dials, so a broken file must not stop these connections.
+    try pipeline.addHandlers(files.client.clientHandlers(for: host, revoked: revocations?.lastReadable()))
     try pipeline.addHandler(
       HandshakeGuard(
-        options: options, revoked: files.revoked, verifies: !options.isSelfSigned,
+        options: options, verifies: !options.isSelfSigned,
         onFailure: { [log] remote, reason in
           log.warning(
             "a TLS handshake failed",
@@ -120,7 +129,6 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
   typealias InboundOut = ByteBuffer
 
   private let options: TLSOptions
-  private let revoked: RevocationList?
   private let verifies: Bool
   /// Told of a connection that is ended, and why.
   private let onFailure: (SocketAddress?, String) -> Void
@@ -129,12 +137,11 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
   private var isEnded = false
 
   init(
-    options: TLSOptions, revoked: RevocationList?, verifies: Bool,
+    options: TLSOptions, verifies: Bool,
     onFailure: @escaping (SocketAddress?, String) -> Void,
     onIdentity: (((any Channel), String?) -> Void)?
   ) {
     self.options = options
-    self.revoked = revoked
     self.verifies = verifies
     self.onFailure = onFailure
     self.onIdentity = onIdentity
@@ -194,12 +201,8 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
       throw TransportSecurityError("the other side presented no certificate")
     }
     let commonName: String? = certificate.subjectCommonName
-    if revoked?.contains(certificate) == true {
-      throw TransportSecurityError(
-        "the certificate with serial number \(certificate.serialNumber) is revoked")
-    }
     if !options.allowedCommonNames.isEmpty {
-      guard let name = commonName, options.allowedCommonNames.contains(name) else {
+      guard let name = commonName, options.allowedCommonNames.contains(where: name.hasSameBytes) else {
         throw TransportSecurityError(
           "the certificate's common name \(commonName ?? "(none)") is not allowed")
       }

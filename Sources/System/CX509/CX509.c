@@ -97,8 +97,58 @@ bool cx509_permits_names(X509 *ca, X509 *certificate) {
   return is_permitted;
 }
 
-void cx509_common_name(X509 *certificate, bool of_issuer, char *text, int capacity) {
-  X509_NAME *name = of_issuer ? X509_get_issuer_name(certificate) : X509_get_subject_name(certificate);
-  if (X509_NAME_get_text_by_NID(name, NID_commonName, text, capacity) < 0) text[0] = '\0';
+bool cx509_has_same_issuer(X509 *a, X509 *b) { return X509_issuer_name_cmp(a, b) == 0; }
+
+bool cx509_has_same_subject_and_key(X509 *a, X509 *b) {
+  return X509_subject_name_cmp(a, b) == 0 &&
+         ASN1_STRING_cmp(X509_get0_pubkey_bitstr(a), X509_get0_pubkey_bitstr(b)) == 0;
+}
+
+X509_NAME *cx509_name(X509 *certificate, bool of_issuer) {
+  return of_issuer ? X509_get_issuer_name(certificate) : X509_get_subject_name(certificate);
+}
+
+int cx509_attribute_count(X509_NAME *name) { return X509_NAME_entry_count(name); }
+
+struct cx509_attribute cx509_attribute_at(X509_NAME *name, int index) {
+  const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, index);
+  const ASN1_OBJECT *oid = X509_NAME_ENTRY_get_object(entry);
+  const ASN1_STRING *value = X509_NAME_ENTRY_get_data(entry);
+  return (struct cx509_attribute){
+      .oid = OBJ_get0_data(oid),
+      .oid_count = OBJ_length(oid),
+      .tag = ASN1_STRING_type(value),
+      .value = ASN1_STRING_get0_data(value),
+      .value_count = (size_t)ASN1_STRING_length(value),
+  };
+}
+
+X509_REQ *cx509_request_parse(const uint8_t *der, size_t count) {
+  const uint8_t *end = der + count;
+  X509_REQ *request = d2i_X509_REQ(NULL, &der, (long)count);
+  EVP_PKEY *key = request && der == end ? X509_REQ_get0_pubkey(request) : NULL;
+  if (key && X509_REQ_verify(request, key) == 1) return request;
+  X509_REQ_free(request);
   ERR_clear_error();
+  return NULL;
+}
+
+void cx509_request_free(X509_REQ *request) { X509_REQ_free(request); }
+
+X509_NAME *cx509_request_subject(X509_REQ *request) { return X509_REQ_get_subject_name(request); }
+
+X509_CRL *cx509_crl_parse(const uint8_t *der, size_t count, size_t *offset) {
+  const uint8_t *next = der + *offset;
+  X509_CRL *list = d2i_X509_CRL(NULL, &next, (long)(count - *offset));
+  *offset = (size_t)(next - der);
+  ERR_clear_error();
+  return list;
+}
+
+void cx509_crl_free(X509_CRL *list) { X509_CRL_free(list); }
+
+bool cx509_crl_contains(X509_CRL *list, X509 *certificate) {
+  bool is_listed = X509_CRL_get0_by_cert(list, NULL, certificate) != 0;
+  ERR_clear_error();
+  return is_listed;
 }

@@ -14,7 +14,7 @@ import Testing
   private func guarded(_ ends: Ends, verifies: Bool = false) throws -> EmbeddedChannel {
     let channel = EmbeddedChannel()
     let guardian = HandshakeGuard(
-      options: TLSOptions(), revoked: nil, verifies: verifies, onFailure: { ends.reasons.append($1) },
+      options: TLSOptions(), verifies: verifies, onFailure: { ends.reasons.append($1) },
       onIdentity: nil)
     try channel.pipeline.syncOperations.addHandler(guardian)
     try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()

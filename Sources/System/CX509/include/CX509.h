@@ -1,6 +1,6 @@
 #pragma once
 
-// Reads X.509 certificates and checks their signatures, with the BoringSSL inside of swift-nio-ssl.
+// Reads X.509 certificates, requests and revocation lists, and checks signatures, with swift-nio-ssl's BoringSSL.
 //
 // swift-nio-ssl offers neither, and swift-certificates refuses certificates that Go accepts, such as those signed with
 // RSA-PSS. Nothing here decides whom to trust: `TLSTrust` does.
@@ -11,6 +11,9 @@
 
 /// A parsed certificate. It never changes, so threads may share it.
 struct x509_st;
+struct X509_name_st;
+struct X509_req_st;
+struct X509_crl_st;
 
 struct cx509_facts {
   /// Seconds since 1970.
@@ -42,5 +45,32 @@ bool cx509_is_signed_by(struct x509_st *_Nonnull certificate, struct x509_st *_N
 /// Whether the name constraints of `ca` permit all names of `certificate`.
 bool cx509_permits_names(struct x509_st *_Nonnull ca, struct x509_st *_Nonnull certificate);
 
-/// Writes the common name of the subject or of the issuer as a C string, which is empty if there is no such name.
-void cx509_common_name(struct x509_st *_Nonnull certificate, bool of_issuer, char *_Nonnull text, int capacity);
+bool cx509_has_same_issuer(struct x509_st *_Nonnull a, struct x509_st *_Nonnull b);
+bool cx509_has_same_subject_and_key(struct x509_st *_Nonnull a, struct x509_st *_Nonnull b);
+
+/// One attribute of a distinguished name, as it is encoded. The pointers live as long as the name.
+struct cx509_attribute {
+  const uint8_t *_Nullable oid;
+  size_t oid_count;
+  /// The value's ASN.1 type.
+  int tag;
+  const uint8_t *_Nullable value;
+  size_t value_count;
+};
+
+/// Returns the subject or the issuer, which lives as long as the certificate.
+struct X509_name_st *_Nonnull cx509_name(struct x509_st *_Nonnull certificate, bool of_issuer);
+int cx509_attribute_count(struct X509_name_st *_Nonnull name);
+struct cx509_attribute cx509_attribute_at(struct X509_name_st *_Nonnull name, int index);
+
+/// Returns null for bytes that are not one PKCS #10 request in DER, signed with its own key.
+struct X509_req_st *_Nullable cx509_request_parse(const uint8_t *_Nonnull der, size_t count);
+void cx509_request_free(struct X509_req_st *_Nonnull request);
+/// Returns the subject, which lives as long as the request.
+struct X509_name_st *_Nonnull cx509_request_subject(struct X509_req_st *_Nonnull request);
+
+/// Parses the revocation list that begins at `offset`, and moves `offset` behind it. Returns null if it is malformed.
+struct X509_crl_st *_Nullable cx509_crl_parse(const uint8_t *_Nonnull der, size_t count, size_t *_Nonnull offset);
+void cx509_crl_free(struct X509_crl_st *_Nonnull list);
+/// Compares the serial number and the issuer, whose string types, ASCII case and extra spaces don't matter.
+bool cx509_crl_contains(struct X509_crl_st *_Nonnull list, struct x509_st *_Nonnull certificate);

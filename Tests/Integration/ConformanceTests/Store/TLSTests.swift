@@ -270,13 +270,14 @@ extension StoreConformance {
       let certificates = try TestCertificates()
       try certificates.issueAuthority("ca")
       try certificates.issue("member", by: "ca")
-      try certificates.issue("guest", by: "ca")
+      // The allowed name has a Kelvin sign, which only Unicode's equivalence takes for a K.
+      try certificates.issue("Kim", by: "ca")
       let cluster = try StoreCluster(
         members: 3,
         flags: [
           "--peer-cert-file", certificates.path("member.crt"), "--peer-key-file",
           certificates.path("member.key"), "--peer-trusted-ca-file", certificates.path("ca.crt"),
-          "--peer-client-cert-auth", "--peer-cert-allowed-cn", "member", "--auto-tls",
+          "--peer-client-cert-auth", "--peer-cert-allowed-cn", "member,\u{212A}im", "--auto-tls",
         ], secured: .both)
       // The client port's certificate signs itself: it is its own authority.
       for member in 0..<3 {
@@ -298,9 +299,9 @@ extension StoreConformance {
         ])
       }
       #expect(try connect("member").output.contains("Verify return code: 0"))
-      _ = try connect("guest")
-      _ = waitUntil(seconds: 2) { cluster.log(of: 0).contains("common name guest") }
-      #expect(cluster.log(of: 0).contains("the certificate's common name guest is not allowed"))
+      _ = try connect("Kim")
+      _ = waitUntil(seconds: 2) { cluster.log(of: 0).contains("common name Kim") }
+      #expect(cluster.log(of: 0).contains("the certificate's common name Kim is not allowed"))
     }
 
     @Test(
