@@ -10,8 +10,6 @@ import KubeYAML
 import Primitives
 import Reachability
 import RequestHandlers
-import SwiftASN1
-import X509
 
 /// Endpoints that the web page needs and Kubernetes' API lacks. Each requires permission to read all the data that its
 /// response is built from.
@@ -132,10 +130,8 @@ struct PageEndpoints: Sendable {
       grant = try await sessions.grant(token: String(token))
     }
     if grant?.user != user {
-      guard let shown = request.connection.clientCertificate, let certificate = try? Certificate(derEncoded: shown)
-      else { throw .unauthorized }
-      let limit = Timestamp(secondsSinceEpoch: Int64(certificate.notValidAfter.timeIntervalSince1970))
-      grant = WebSessions.Grant(user: user, limit: limit)
+      guard request.connection.clientCertificate != nil else { throw .unauthorized }
+      grant = WebSessions.Grant(user: user, limit: Timestamp(secondsSinceEpoch: request.connection.chainExpiry))
     }
     guard let grant else { throw .unauthorized }
     let (secret, end) = try await sessions.makeLink(grant)

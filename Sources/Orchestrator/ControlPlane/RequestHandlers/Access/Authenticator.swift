@@ -3,9 +3,8 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import Prometheus
-import SwiftASN1
 import Synchronization
-import X509
+import TLSTrust
 
 /// Who makes a request.
 public struct UserInfo: Sendable, Equatable {
@@ -39,8 +38,8 @@ public struct UserInfo: Sendable, Equatable {
 
 /// Finds out who makes a request: by client certificate, else by bearer token.
 ///
-/// The listener has verified the certificate's chain; here its subject is read: the common name is
-/// the user, the organizations are the groups. Tokens are kept and looked up by their SHA-256, so that
+/// The listener checks for each request that the certificate's chain is still valid. The subject's common name is
+/// the user, and its organizations are the groups. Tokens are kept and looked up by their SHA-256, so that
 /// neither memory dumps nor timing tell them.
 package final class Authenticator: Sendable {
   enum Limits {
@@ -108,7 +107,12 @@ package final class Authenticator: Sendable {
   }
 
   private func anonymous(for request: HTTPRequest) -> UserInfo? {
-    anonymousPaths.current?.contains(request.target.path) == false ? nil : anonymous
+    // A certificate that fails gets 401, on which clients fetch new credentials. One without a name counts as absent.
+    if request.connection.hasEndedCertificate { return nil }
+    if let shown = request.connection.clientCertificate, ParsedCertificate(der: shown)?.subject?.commonName != "" {
+      return nil
+    }
+    return anonymousPaths.current?.contains(request.target.path) == false ? nil : anonymous
   }
 
   /// The user of a bearer token; nil where nobody knows it.
@@ -130,11 +134,11 @@ package final class Authenticator: Sendable {
   private func user(of certificate: [UInt8]) -> UserInfo? {
     let key = Data(certificate)
     if let user = certificates.withLock({ $0.use(key) }) { return user }
-    guard let parsed = try? Certificate(derEncoded: certificate), var user = Self.subject(of: parsed) else {
+    guard let parsed = ParsedCertificate(der: certificate), var user = Self.subject(of: parsed) else {
       return nil
     }
     user.groups.append("system:authenticated")
-    certificates.withLock { $0.add(key, of: user, expiry: parsed.notValidAfter) }
+    certificates.withLock { $0.add(key, of: user, expiry: Date(timeIntervalSince1970: TimeInterval(parsed.expiry))) }
     return user
   }
 
@@ -142,17 +146,12 @@ package final class Authenticator: Sendable {
 
   /// The user and the groups that a certificate's subject names; nil where it names no user.
   static func subject(of certificate: [UInt8]) -> UserInfo? {
-    (try? Certificate(derEncoded: certificate)).flatMap { subject(of: $0) }
+    ParsedCertificate(der: certificate).flatMap { subject(of: $0) }
   }
 
-  private static func subject(of parsed: Certificate) -> UserInfo? {
-    var user = UserInfo(name: "")
-    for attribute in parsed.subject.flatMap({ $0 }) {
-      guard let text = String(attribute.value) else { continue }
-      if attribute.type == .RDNAttributeType.commonName { user.name = text }
-      if attribute.type == .RDNAttributeType.organizationName { user.groups.append(text) }
-    }
-    return user.name.isEmpty ? nil : user
+  private static func subject(of parsed: ParsedCertificate) -> UserInfo? {
+    guard let subject = parsed.subject, !subject.commonName.isEmpty, let uid = subject.userID else { return nil }
+    return UserInfo(name: subject.commonName, uid: uid, groups: subject.organizations)
   }
 
   /// Reads lines of `token,user,uid,"group1,group2"`; empty lines and lines that begin with `#` count

@@ -7,7 +7,7 @@ import KubeAPI
 import KubeClient
 import Logging
 import Synchronization
-import X509
+import TLSTrust
 
 /// Authenticates and authorizes requests to the node's port. Source: Kubernetes, "Kubelet
 /// authentication/authorization".
@@ -132,18 +132,15 @@ final class PortAccess: Sendable {
     return String(words[1])
   }
 
-  /// The client certificate's user, in the form that a TokenReview returns. TLS has verified the certificate.
+  /// The client certificate's user, in the form that a TokenReview returns. The listener has verified the chain.
   private static func user(ofCertificate connection: ConnectionFacts) -> Value? {
     guard connection.isSecure, let bytes = connection.clientCertificate,
-      let certificate = try? Certificate(derEncoded: bytes)
+      let subject = ParsedCertificate(der: bytes)?.subject, !subject.commonName.isEmpty, let uid = subject.userID
     else { return nil }
-    var user: Value = ["groups": ["system:authenticated"]]
-    for attribute in certificate.subject.flatMap({ $0 }) {
-      guard let text = String(attribute.value) else { continue }
-      if attribute.type == .RDNAttributeType.commonName { user["username"] = Value(text) }
-      if attribute.type == .RDNAttributeType.organizationName { user["groups"].append(Value(text)) }
-    }
-    return user["username"].isNull ? nil : user
+    var user: Value = ["username": Value(subject.commonName)]
+    user["groups"] = Value(subject.organizations + ["system:authenticated"])
+    if !uid.isEmpty { user["uid"] = Value(uid) }
+    return user
   }
 
   /// The status of a review, from the cache or else from the API server.
