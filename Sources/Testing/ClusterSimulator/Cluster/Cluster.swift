@@ -153,6 +153,7 @@ final class Cluster: @unchecked Sendable {
     var configuration = KubeAPIServer.Configuration(dataDirectory: nil, storeEndpoints: [])
     (configuration.certificateFiles, configuration.nodeClientFiles) = (files, files)
     (configuration.clientAuthorityFile, configuration.tokenKeyFile) = files
+    configuration.certificateFileInterval = configuration.certificateInterval
     configuration.tokenFile = try file("tokens", users.map { "\($0),\($0),\($0),\($1)\n" }.joined())
     configuration.unreachableTolerationSeconds = toleration.components.seconds
     configuration.notReadyTolerationSeconds = toleration.components.seconds

@@ -94,6 +94,8 @@ public final class KubeAPIServer: Sendable {
     public var certificateValidity: TimeInterval = ClusterPKI.validity
     /// How often they are looked at, and renewed where they are about to end.
     public var certificateInterval: Duration = .seconds(3_600)
+    /// How often the certificates that flags name are read. A CA that was removed from its file is trusted this long.
+    public var certificateFileInterval: Duration = .seconds(2)
     /// How long the server serves on, unready, after it was told to stop: so that balancers notice.
     public var shutdownDelay: Duration = .zero
     /// How long new pods stay on a node that says it isn't ready, and on one that doesn't answer.
@@ -363,8 +365,14 @@ public final class KubeAPIServer: Sendable {
 
   /// Renews what is about to end, and takes up what was put in its place. Clients follow their kubeconfig files.
   private func keepCertificates() async {
+    let interval: Duration = configuration.certificateInterval
+    var (files, renewal): ([String?], MonotonicTime) = (credentials.files, .now + interval)
+    let pause: Duration = files.isEmpty ? interval : min(interval, configuration.certificateFileInterval)
     while true {
-      do { try await Task.pause(for: configuration.certificateInterval) } catch { return }
+      do { try await Task.pause(for: pause) } catch { return }
+      let current: [String?] = ServerCredentials.namedFiles(configuration)
+      guard current != files || renewal <= .now else { continue }
+      (files, renewal) = (current, .now + interval)
       do {
         let credentials = try ServerCredentials(configuration, hosts: Self.hosts(configuration))
         let found = credentials.tls
@@ -374,8 +382,10 @@ public final class KubeAPIServer: Sendable {
         guard tls.withLock({ $0 }) != found else { continue }
         try listener.replaceTLS(by: found)
         tls.withLock { $0 = found }
-        logger.notice("the server has a new certificate")
+        logger.notice("the server has a new certificate or new client CAs")
       } catch {
+        // The failure may pass without another change of the files.
+        renewal = .now + min(interval, .seconds(60))
         logger.warning("the certificates can't be renewed", metadata: ["error": "\(error)"])
       }
     }

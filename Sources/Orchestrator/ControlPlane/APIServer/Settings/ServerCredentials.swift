@@ -11,6 +11,8 @@ import TextFiles
 /// A server without a data directory uses only the named files, like kube-apiserver: it has no CA of its own to trust,
 /// and no administrator's token.
 struct ServerCredentials: Sendable {
+  /// The result of `namedFiles` just before these credentials were read.
+  let files: [String?]
   /// The data directory's PKI; nil without a data directory.
   let pki: ClusterPKI?
   /// The cluster's CA certificate, in PEM.
@@ -29,6 +31,7 @@ struct ServerCredentials: Sendable {
   ///
   /// - Parameter hosts: for the certificate that the server makes for itself.
   init(_ configuration: KubeAPIServer.Configuration, hosts: [String]) throws {
+    files = Self.namedFiles(configuration)
     let pki = try configuration.dataDirectory.map {
       try ClusterPKI(directory: $0, validity: configuration.certificateValidity)
     }
@@ -58,6 +61,15 @@ struct ServerCredentials: Sendable {
       data["requestheader-username-headers"] = list(given.userHeaders)
     }
     extensionAuthentication = data
+  }
+
+  /// The contents of the certificates and keys that flags name, to notice a change. Nil stands for an unreadable file.
+  static func namedFiles(_ configuration: KubeAPIServer.Configuration) -> [String?] {
+    let pairs: [(certificate: String, key: String)?] = [
+      configuration.certificateFiles, configuration.nodeClientFiles, configuration.frontProxy.clientFiles,
+    ]
+    let paths: [String?] = [configuration.clientAuthorityFile] + pairs.flatMap { [$0?.certificate, $0?.key] }
+    return paths.compactMap { $0 }.map { try? text($0) }
   }
 
   private static func credential(_ files: (certificate: String, key: String)?) throws -> ClusterPKI.Credential? {
