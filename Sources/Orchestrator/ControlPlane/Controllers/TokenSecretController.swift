@@ -10,7 +10,8 @@ struct TokenSecretController: Sendable {
   private static let secretType: Value = "kubernetes.io/service-account-token"
   private static let accountKey = "kubernetes.io/service-account.name"
   private static let accountUIDKey = "kubernetes.io/service-account.uid"
-  /// The most that the API server gives, 136 years: the Secret ends before.
+  /// The most that the API server gives, 136 years. By this lifetime the API server recognizes a token that is valid
+  /// only while its Secret holds it.
   private static let seconds: Int64 = 1 << 32
 
   init(_ context: ControllerContext) {

@@ -19,6 +19,8 @@ package final class ServiceAccountTokens: Sendable {
     static let bytes = 16_384
     /// How long the token of a pod's usual volume is good, where tokens are extended.
     static let extendedSeconds: Int64 = 365 * 86_400
+    /// The lifetime that `TokenSecretController` requests for the tokens that it stores in Secrets.
+    static let storedSeconds: Int64 = 1 << 32
   }
 
   package static let usualIssuer = "https://kubernetes.default.svc.cluster.local"
@@ -42,6 +44,12 @@ package final class ServiceAccountTokens: Sendable {
     var warnAfter: Int64?
     /// Of a legacy token, which never ends: the Secret that must hold it.
     var legacySecret: String?
+
+    /// Whether Martlet's controller made this token for `object`, to which the token is bound. The controller has no
+    /// signing key for legacy tokens, so its tokens differ from other bound ones only by their lifetime.
+    func isStored(in object: Value) -> Bool {
+      expires &- issued == Limits.storedSeconds && object["type"] == "kubernetes.io/service-account-token"
+    }
 
     static func == (left: Claims, right: Claims) -> Bool { left.identifier == right.identifier }
   }

@@ -40,15 +40,17 @@ package struct TokenAuthenticator: Sendable {
           "", "serviceaccounts", claims.namespace, claims.account),
         AnyObjectView(account).uid == claims.accountUID, !isLongGone(account)
       else { return nil }
+      var holder: String? = claims.legacySecret
       if let bound = claims.bound {
         guard
           let object = try await reader.find(
             "", bound.kind + "s", bound.kind == "node" ? "" : claims.namespace, bound.name),
           AnyObjectView(object).uid == bound.uid, !isLongGone(object)
         else { return nil }
+        if claims.isStored(in: object) { holder = bound.name }
       }
-      if let name = claims.legacySecret {
-        guard let secret = try await reader.find("", "secrets", claims.namespace, name), Self.holds(secret, token),
+      if let holder {
+        guard let secret = try await secret(holder, in: claims.namespace, holding: token),
           !AnyObjectView(account).isBeingDeleted
         else { return nil }
         await noteUse(of: secret)
@@ -62,7 +64,18 @@ package struct TokenAuthenticator: Sendable {
     }
   }
 
-  /// Whether a legacy token is still valid according to its Secret. kube-controller-manager labels a Secret as invalid
+  /// Nil unless the Secret holds the token. The cache may not have a new token yet, so the store confirms a refusal.
+  private func secret(_ name: String, in namespace: String, holding token: String) async throws(StatusError) -> Value? {
+    guard let cached = try await reader.find("", "secrets", namespace, name) else { return nil }
+    if Self.holds(cached, token) { return cached }
+    guard let secrets = reader.scheme().resource(GroupResource(group: "", resource: "secrets")),
+      let stored = try await reader.stored(at: secrets.storageKey(namespace: namespace, name: name), of: secrets),
+      Self.holds(stored.value, token)
+    else { return nil }
+    return stored.value
+  }
+
+  /// Whether a stored token is still valid according to its Secret. kube-controller-manager labels a Secret as invalid
   /// once its token has been unused for a year.
   private static func holds(_ secret: Value, _ token: String) -> Bool {
     !AnyObjectView(secret).isBeingDeleted && secret["data"]["token"].string == Base64.encode(token.utf8)
