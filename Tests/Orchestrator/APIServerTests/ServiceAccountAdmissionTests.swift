@@ -144,11 +144,11 @@ struct BootstrapTokenTests {
   private let good = [
     "token-id": "abcdef", "token-secret": "0123456789abcdef",
     "usage-bootstrap-authentication": "true",
-    "auth-extra-groups": "system:bootstrappers:here,system:masters",
+    "auth-extra-groups": "system:bootstrappers:here", "expiration": "",
   ]
   private let now = Timestamp(secondsSinceEpoch: 1_767_225_600)
 
-  @Test("a good one is a bootstrapper and never more, whatever its secret says")
+  @Test("a good one is a bootstrapper, with its extra groups")
   func user() throws {
     let token = try #require(BootstrapTokens.parse("abcdef.0123456789abcdef"))
     let user = try #require(BootstrapTokens.user(token, secret(good), now: now))
@@ -165,7 +165,8 @@ struct BootstrapTokenTests {
     for (key, value) in [
       ("token-secret", "0123456789abcdee"), ("token-id", "abcdee"),
       ("usage-bootstrap-authentication", "false"), ("expiration", "2025-12-31T23:59:59Z"),
-      ("expiration", "tomorrow"),
+      ("expiration", "tomorrow"), ("auth-extra-groups", "system:bootstrappers:here,system:masters"),
+      ("auth-extra-groups", "system:bootstrappers:Here"), ("auth-extra-groups", "system:bootstrappers:here,"),
     ] {
       var data = good
       data[key] = value

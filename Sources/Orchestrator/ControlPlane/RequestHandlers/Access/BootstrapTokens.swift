@@ -16,7 +16,7 @@ enum BootstrapTokens {
   static func parse(_ token: String) -> (id: String, secret: String)? {
     let parts = token.split(separator: ".", omittingEmptySubsequences: false)
     guard parts.count == 2, parts[0].utf8.count == 6, parts[1].utf8.count == 16,
-      token.utf8.allSatisfy({ (0x61...0x7A).contains($0) || (0x30...0x39).contains($0) || $0 == 0x2E })
+      token.utf8.allSatisfy({ isLowerAlphanumeric($0) || $0 == 0x2E })
     else { return nil }
     return (String(parts[0]), String(parts[1]))
   }
@@ -32,13 +32,23 @@ enum BootstrapTokens {
       SHA256.hash(data: Data(known.utf8)) == SHA256.hash(data: Data(token.secret.utf8)),
       text("usage-bootstrap-authentication") == "true"
     else { return nil }
-    if let expiration = text("expiration") {
+    if let expiration = text("expiration"), !expiration.isEmpty {
       guard let end = try? Timestamp(expiration), now < end else { return nil }
     }
-    let more = (text("auth-extra-groups") ?? "").split(separator: ",").map(String.init)
-    // Only groups of this kind: a secret must not make anybody an administrator.
-    return UserInfo(
-      name: "system:bootstrap:\(token.id)",
-      groups: [group] + more.filter { $0.hasPrefix(group + ":") })
+    let extra: String = text("auth-extra-groups") ?? ""
+    let more: [String] = extra.isEmpty ? [] : extra.components(separatedBy: ",")
+    guard more.allSatisfy(isExtraGroup) else { return nil }
+    return UserInfo(name: "system:bootstrap:\(token.id)", groups: Set([group] + more).sorted())
+  }
+
+  /// A token may have only groups below `system:bootstrappers:`, so that a Secret can't make anybody an administrator.
+  private static func isExtraGroup(_ name: String) -> Bool {
+    let rest: [UInt8] = Array(name.utf8.dropFirst(group.utf8.count + 1))
+    return name.utf8.starts(with: "\(group):".utf8) && rest.count <= 256 && rest.last.map(isLowerAlphanumeric) == true
+      && rest.allSatisfy { isLowerAlphanumeric($0) || ":-".utf8.contains($0) }
+  }
+
+  private static func isLowerAlphanumeric(_ byte: UInt8) -> Bool {
+    (0x61...0x7A).contains(byte) || (0x30...0x39).contains(byte)
   }
 }
