@@ -67,8 +67,9 @@ public final class MessageClient: Sendable {
         let left = max(deadline - ContinuousClock.now, .milliseconds(1))
         answer = try await transport.call("/\(Self.package(method))", bytes, timeout: left)
       } catch {
-        if error.status?.message == "etcdserver: invalid auth token", settings.user != nil, !hasLoggedInAgain {
-          // A login is good for some minutes.
+        let ended: [String?] = ["etcdserver: invalid auth token", "etcdserver: revision of auth store is old"]
+        if ended.contains(error.status?.message), settings.user != nil, !hasLoggedInAgain {
+          // A token lasts some minutes, and a JWT also ends with any change of users or roles.
           hasLoggedInAgain = true
           token.withLock { $0 = nil }
           discard(transport)

@@ -448,11 +448,11 @@ import Testing
 
   /// What alice's and root's signed tokens are still good for after a change of roles: `o` is a token too old.
   static let afterAChange: [(call: String, outcomes: String, request: any Message & Sendable)] = [
-    ("KV/Range", "o+", range("a")),
-    ("KV/Range", "o+", range("a", serializable: true)),
-    ("KV/Txn", "o+", txn(compare: "a", [.range("b")])),
-    ("KV/Put", "o+", put("b")),
-    ("KV/DeleteRange", "o+", delete("b")),
+    ("KV/Range", "oo", range("a")),
+    ("KV/Range", "oo", range("a", serializable: true)),
+    ("KV/Txn", "oo", txn(compare: "a", [.range("b")])),
+    ("KV/Put", "oo", put("b")),
+    ("KV/DeleteRange", "oo", delete("b")),
     ("Lease/LeaseGrant", "++", make { $0.ttl = 60 } as Etcdserverpb_LeaseGrantRequest),
     ("Lease/LeaseTimeToLive", "++", make { $0.id = 8 } as Etcdserverpb_LeaseTimeToLiveRequest),
     ("Lease/LeaseTimeToLive", "o+", keys(of: 8)),
@@ -483,7 +483,7 @@ import Testing
       #expect(await outcome(client, "KV/Put", Self.put("a"), token) == "d")
       let forged = token.dropLast(2) + (token.hasSuffix("AA") ? "BB" : "AA")
       #expect(await outcome(client, "KV/Range", Self.range("a"), String(forged)) == "t")
-      // Any change of the users outdates it where rights on keys are looked at, and root's nowhere.
+      // Any change of the users outdates it where rights on keys are looked at. Root is exempt only for leases.
       let root = try await Self.logIn(client, "root")
       #expect(
         await outcome(

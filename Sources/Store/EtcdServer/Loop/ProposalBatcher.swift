@@ -80,7 +80,7 @@ final class ProposalBatcher {
     _ interceptor: Interceptor?
   ) {
     guard let user = caller.user else { return responder.fail(call, EtcdError.userEmpty) }
-    var revision = authRevision(of: user)
+    var revision = authRevision(of: user, for: kind)
     // As in etcd, a user change that is applied before a command only invalidates that command if it touches keys.
     if touchesNoKey(kind, body), user.revision == nil || revision >= front.view.auth.revision { revision = .max }
     user.user.withUnsafeBytes { name in
@@ -97,11 +97,12 @@ final class ProposalBatcher {
     return (try? LeaseRevokeRequest(body)).flatMap { front.view.lease(LeaseID($0.id)) }?.keyCount == 0
   }
 
-  /// The auth revision that a command carries. Every change of users or roles outdates signed tokens, except root's,
-  /// whose rights stay the same.
-  private func authRevision(of caller: AuthCaller) -> UInt64 {
+  /// The auth revision that a command carries. Every change of users or roles outdates signed tokens. As in etcd,
+  /// root's outdated token can't write keys, but is still good for leases and administration.
+  private func authRevision(of caller: AuthCaller, for kind: CommandKind) -> UInt64 {
     let auth = front.view.auth
     guard let revision = caller.revision else { return auth.revision }
+    if kind == .put || kind == .deleteRange || kind == .txn { return revision }
     return revision < auth.revision && auth.user(caller.user)?.isRoot == true ? auth.revision : revision
   }
 

@@ -26,7 +26,7 @@ struct AccessCheck {
   private let roles: [AuthRole]
   let isRoot: Bool
   /// The credential is older than the last change of users and roles. As in etcd that matters where permissions on
-  /// keys are looked at, which root needs none of.
+  /// keys are looked at, also for root. Only the keys of a lease are exempt for root.
   let isStale: Bool
 
   /// - Throws: `.userEmpty` for nobody, `.permissionDenied` or `.oldAuthRevision` for a user who doesn't exist.
@@ -46,7 +46,7 @@ struct AccessCheck {
   func check(_ request: RangeRequest) throws(ApplyError) { try require(.reading, request.range) }
 
   func check(_ request: PutRequest) throws(ApplyError) {
-    if isRoot { return }
+    if isRoot, !isStale { return }
     let key = KeyRange(key: request.key, rangeEnd: .none)
     try require(.writing, key)
     // A lease's end deletes its keys, so whoever attaches a key to it gets at the others.
@@ -61,7 +61,7 @@ struct AccessCheck {
 
   /// Recurses as deep as transactions are nested, which their reader has bounded.
   func check(_ request: TxnRequest) throws(ApplyError) {
-    if isRoot { return }
+    if isRoot, !isStale { return }
     // A predicate tells what a key holds.
     for predicate in request.compare { try require(.reading, predicate.range) }
     for branch in [request.success, request.failure] {
@@ -101,7 +101,7 @@ struct AccessCheck {
   // MARK: Ranges
 
   func require(_ access: Access, _ range: KeyRange) throws(ApplyError) {
-    if isStale, !isRoot { throw .oldAuthRevision }
+    if isStale { throw .oldAuthRevision }
     if !allows(access, range) { throw .permissionDenied }
   }
 
