@@ -45,7 +45,11 @@ struct SecurePortFlags: ParsableArguments {
     guard isSecure, port != 0 else { return }
     do {
       func reviewer(_ path: String?) throws -> APIClient {
-        try path.map { try APIClient(Kubeconfig(path: $0), userAgent: "martlet-reviews") } ?? client
+        guard let path else { return client }
+        let known: Kubeconfig = try Kubeconfig(path: path)
+        let reviewer: APIClient = try APIClient(known, userAgent: "martlet-reviews")
+        Task { await reviewer.follow(path, known: known, log: log) }
+        return reviewer
       }
       let (tokens, rights) = (try reviewer(authenticationKubeconfig), try reviewer(authorizationKubeconfig))
       let listener = HTTPListener(address: address, port: port, tls: try Self.selfSigned(), logger: log) { request in
