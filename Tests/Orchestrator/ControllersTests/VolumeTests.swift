@@ -99,6 +99,21 @@ struct VolumeTests {
     #expect(decide(Self.claim(volume: "v"), [VolumeView(deleted)]).contains("marked for deletion"))
   }
 
+  @Test("The beta annotation names a claim's class, and a bound claim keeps its volume")
+  func betaClass() {
+    func annotated(_ claim: VolumeClaimView) -> VolumeClaimView {
+      var object: Value = claim.object
+      object["metadata"]["annotations"][StorageClassView.betaKey] = "gold"
+      return VolumeClaimView(object)
+    }
+    let volumes = [Self.volume("plain", "2Gi"), Self.volume("golden", "9Gi", class: "gold")]
+    #expect(decide(annotated(Self.claim()), volumes) == "bind golden")
+    #expect(decide(annotated(Self.claim(volume: "plain")), volumes).hasSuffix("storageClassName does not match"))
+    #expect(decide(annotated(Self.claim(volume: "plain", phase: "Bound")), volumes) == "bind plain")
+    let classes = [StorageClassView(StorageClassView.local)]
+    #expect(ClaimPlan.lateDefault(for: annotated(VolumeClaimView([:])), among: classes) == nil)
+  }
+
   @Test("A deleted claim waits for a finished pod, unless that waits for the claim")
   func protection() {
     var pod: Value = ["apiVersion": "v1", "kind": "Pod", "metadata": ["name": "job", "uid": "8"]]

@@ -13,7 +13,9 @@ public struct VolumeClaimView: ObjectView {
   /// The volume that it has got, or that its author wants; empty for any.
   public var volumeName: String { object["spec"]["volumeName"].string ?? "" }
   /// Empty for volumes without a class.
-  public var className: String { object["spec"]["storageClassName"].string ?? "" }
+  public var className: String { StorageClassView.name(in: object) ?? "" }
+  /// Whether the claim leaves its class to the cluster's default. An empty name asks for a volume without a class.
+  public var takesDefaultClass: Bool { StorageClassView.name(in: object) == nil }
   public var isBound: Bool { object["status"]["phase"] == "Bound" }
   /// How much room it asks for.
   public var size: Quantity { object["spec"]["resources"]["requests"]["storage"].quantity ?? .zero }
@@ -45,7 +47,7 @@ public struct VolumeView: ObjectView {
   /// Keeps a volume while a claim has it.
   public static let protection = "kubernetes.io/pv-protection"
 
-  public var className: String { object["spec"]["storageClassName"].string ?? "" }
+  public var className: String { StorageClassView.name(in: object) ?? "" }
   /// The claim that has it; null for none.
   public var claim: Value { object["spec"]["claimRef"] }
   public var capacity: Quantity { object["spec"]["capacity"]["storage"].quantity ?? .zero }
@@ -100,6 +102,8 @@ public struct StorageClassView: ObjectView {
   public init(_ object: Value) { self.object = object }
 
   static let defaultKey = "storageclass.kubernetes.io/is-default-class"
+  /// The annotation that named the class of a claim or a volume before `storageClassName` existed.
+  public static let betaKey: String = "volume.beta.kubernetes.io/storage-class"
   /// Stands where nobody makes volumes.
   public static let noProvisioner = "kubernetes.io/no-provisioner"
   /// Makes directories of the node that a claim's first pod runs on.
@@ -107,9 +111,16 @@ public struct StorageClassView: ObjectView {
 
   public var provisioner: String { object["provisioner"].string ?? "" }
   /// Whether claims that name no class are of this one.
-  public var isDefault: Bool { annotations[Self.defaultKey] == "true" }
+  public var isDefault: Bool {
+    annotations[Self.defaultKey] == "true" || annotations["storageclass.beta.kubernetes.io/is-default-class"] == "true"
+  }
   /// Whether claims get a volume only when it is known where their first pod goes.
   public var waitsForConsumer: Bool { object["volumeBindingMode"] == "WaitForFirstConsumer" }
+
+  /// The class that a claim or a volume names. The annotation takes precedence, as it does for external provisioners.
+  static func name(in object: Value) -> String? {
+    object["metadata"]["annotations"][betaKey].string ?? object["spec"]["storageClassName"].string
+  }
 
   /// The class that a cluster has which wasn't given any.
   public static let local: Value = [

@@ -108,7 +108,7 @@ extension TablePrinter {
       Cell.name(object), Cell.text(phase), Cell.text(spec["volumeName"]),
       isBound ? Cell.text(status["capacity"]["storage"]) : "",
       .string(isBound ? AccessModes.abbreviated(status["accessModes"]) : ""),
-      Cell.text(spec["storageClassName"]),
+      .string(VolumeClaimView(object).className),
       Cell.text(spec["volumeAttributesClassName"], default: unset), Cell.age(object, now),
       Cell.text(spec["volumeMode"], default: unset),
     ]
@@ -135,7 +135,7 @@ extension TablePrinter {
       Cell.text(spec["persistentVolumeReclaimPolicy"]), Cell.text(phase),
       .string(
         claim.isNull ? "" : "\(claim["namespace"].string ?? "")/\(claim["name"].string ?? "")"),
-      Cell.text(spec["storageClassName"]),
+      .string(VolumeView(object).className),
       Cell.text(spec["volumeAttributesClassName"], default: unset),
       Cell.text(object["status"]["reason"]), Cell.age(object, now),
       Cell.text(spec["volumeMode"], default: unset),

@@ -90,9 +90,9 @@ public enum ClaimPlan: Sendable, Equatable {
     if claim.object["status"]["phase"] == "Lost" { return otherMode }
     if volume.capacity < claim.size { return "requested PV is too small" }
     let (own, wanted) = (volume.object["spec"], claim.object["spec"])
-    for field in ["storageClassName", "volumeAttributesClassName"]
-    where (own[field].string ?? "") != (wanted[field].string ?? "") {
-      return "\(field) does not match"
+    if volume.className != claim.className { return "storageClassName does not match" }
+    if (own["volumeAttributesClassName"].string ?? "") != (wanted["volumeAttributesClassName"].string ?? "") {
+      return "volumeAttributesClassName does not match"
     }
     let hasAccess = Set(own["accessModes"].strings).isSuperset(of: wanted["accessModes"].strings)
     return otherMode ?? (hasAccess ? nil : "incompatible accessMode")
@@ -113,7 +113,7 @@ public enum ClaimPlan: Sendable, Equatable {
 
   /// The class for a waiting claim that was made while there was no default one: the newest default.
   static func lateDefault(for claim: VolumeClaimView, among classes: [StorageClassView]) -> String? {
-    guard claim.object["spec"]["storageClassName"].isNull, claim.volumeName.isEmpty else { return nil }
+    guard claim.takesDefaultClass, claim.volumeName.isEmpty else { return nil }
     return classes.filter(\.isDefault).max {
       ($0.creationTime ?? .distantPast, $1.name) < ($1.creationTime ?? .distantPast, $0.name)
     }?.name
@@ -123,7 +123,8 @@ public enum ClaimPlan: Sendable, Equatable {
     _ claim: VolumeClaimView, _ storageClass: StorageClassView?
   ) -> ClaimPlan {
     if claim.className.isEmpty {
-      return .wait(.normal("FailedBinding", "no persistent volumes available for this claim and no storage class is set"))
+      return .wait(
+        .normal("FailedBinding", "no persistent volumes available for this claim and no storage class is set"))
     }
     guard let storageClass else {
       return .wait(.warning("ProvisioningFailed", "storageclass.storage.k8s.io \"\(claim.className)\" not found"))
