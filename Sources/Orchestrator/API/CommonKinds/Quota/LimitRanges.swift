@@ -58,7 +58,7 @@ public struct LimitRanges: Sendable {
           return Self.problems(
             item, requests: ResourceAmounts(resources["requests"]), limits: ResourceAmounts(resources["limits"]))
         }
-      case "Pod": Self.problems(item, requests: pod.requests, limits: pod.limits)
+      case "Pod": Self.problems(item, ofPod: pod.object)
       default: []
       }
     }
@@ -84,6 +84,13 @@ public struct LimitRanges: Sendable {
       found += problems(element).prefix(FieldErrors.Limits.listed - found.count)
     }
     return found
+  }
+
+  /// A limit range bounds what the user asks for, so the overhead of the runtime class doesn't count.
+  private static func problems(_ item: Value, ofPod pod: Value) -> [String] {
+    var pod: Value = pod
+    pod["spec"].remove("overhead")
+    return problems(item, requests: PodView(pod).requests, limits: PodView(pod).limits)
   }
 
   private static func problems(_ item: Value, requests: ResourceAmounts, limits: ResourceAmounts?) -> [String] {

@@ -84,9 +84,18 @@ public struct QuotaCharge: Sendable {
 
   // MARK: Refusals
 
-  /// What a new pod's containers don't name though the quota bounds it.
+  /// Whether the write creates a pod, resizes it, or moves it into the scope `Terminating`.
+  private var chargesPod: Bool {
+    guard resource == QuotaResources.pods, !isReport, !new.isNull else { return false }
+    return old.isNull || PodResize.isResize(new, from: old)
+      || old["spec"]["activeDeadlineSeconds"].isNull != new["spec"]["activeDeadlineSeconds"].isNull
+  }
+
+  /// What a pod's containers don't name though the quota bounds it.
   private func omission(_ quota: QuotaView) -> String? {
-    guard resource == QuotaResources.pods, old.isNull, quota.concerns(new, resource) else { return nil }
+    guard chargesPod, quota.concerns(new, resource) else { return nil }
+    // Pod-level resources take the place of the containers'.
+    if ["requests", "limits"].contains(where: { !new["spec"]["resources"][$0].isEmpty }) { return nil }
     let containers = PodView(new).containers + PodView(new).initContainers
     let bounds = quota.wanted
     let parts = QuotaResources.mandatory.filter { bounds.find($0) != nil }.compactMap { name -> String? in

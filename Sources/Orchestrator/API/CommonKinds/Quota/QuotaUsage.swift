@@ -48,7 +48,8 @@ public enum QuotaUsage {
   }
 
   private static func add(_ claim: VolumeClaimView, to usage: inout ResourceAmounts) {
-    let request = claim.size
+    // A user who lowers the request during an expansion may still get the larger volume.
+    let request = max(claim.object["status"]["allocatedResources"]["storage"].quantity ?? .zero, claim.size)
     // Whole bytes, or the sum would be no legal amount.
     let size = Quantity(request.value, format: request.format)
     for prefix in ["", claim.className + QuotaResources.classSuffix] where prefix != QuotaResources.classSuffix {
