@@ -7,8 +7,10 @@ import KubeAPI
 struct PodSecurityCheck: Sendable {
   /// Where it counts: `restricted` has all of `baseline`, but some of it in a stricter form.
   let levels: Set<PodSecurityLevel>
-  /// The minor version of Kubernetes that brought it, for those that came after 1.32.
+  /// The minor version of Kubernetes that brought it.
   var since = 0
+  /// The minor version that replaced this check with another.
+  var until: Int = .max
   /// The level that doesn't ask this of a pod with its own user namespace, whose root is nobody on the node.
   var waivedForOwnUsers: PodSecurityLevel?
   /// Says what is wrong with a pod: a reason, and in parentheses who does it.
@@ -20,6 +22,7 @@ struct PodSecurityCheck: Sendable {
   static let all = [
     PodSecurityCheck(levels: both, judge: { appArmorProfile($0) }),
     PodSecurityCheck(levels: [.baseline], judge: { addedCapabilities($0) }),
+    PodSecurityCheck(levels: [.restricted], until: 22, judge: { addedCapabilities($0) }),
     PodSecurityCheck(levels: both, judge: { hostNamespaces($0) }),
     PodSecurityCheck(levels: [.baseline], judge: { hostPathVolumes($0) }),
     PodSecurityCheck(levels: both, judge: { hostPorts($0) }),
@@ -27,15 +30,16 @@ struct PodSecurityCheck: Sendable {
     PodSecurityCheck(levels: both, judge: { privileged($0) }),
     PodSecurityCheck(levels: both, waivedForOwnUsers: .baseline, judge: { procMount($0) }),
     PodSecurityCheck(levels: both, judge: { seLinuxOptions($0) }),
-    PodSecurityCheck(levels: [.baseline], judge: { seccompProfile($0) }),
+    PodSecurityCheck(levels: both, until: 19, judge: { seccompAnnotations($0) }),
+    PodSecurityCheck(levels: [.baseline], since: 19, judge: { seccompProfile($0) }),
     PodSecurityCheck(levels: both, judge: { sysctls($0) }),
     PodSecurityCheck(levels: both, judge: { windowsHostProcess($0) }),
-    PodSecurityCheck(levels: [.restricted], judge: { allowPrivilegeEscalation($0) }),
-    PodSecurityCheck(levels: [.restricted], judge: { capabilities($0) }),
+    PodSecurityCheck(levels: [.restricted], since: 8, judge: { allowPrivilegeEscalation($0) }),
+    PodSecurityCheck(levels: [.restricted], since: 22, judge: { capabilities($0) }),
     PodSecurityCheck(levels: [.restricted], judge: { volumeTypes($0) }),
     PodSecurityCheck(levels: [.restricted], waivedForOwnUsers: .restricted, judge: { runAsNonRoot($0) }),
-    PodSecurityCheck(levels: [.restricted], waivedForOwnUsers: .restricted, judge: { runAsUser($0) }),
-    PodSecurityCheck(levels: [.restricted], judge: { requiredSeccompProfile($0) }),
+    PodSecurityCheck(levels: [.restricted], since: 23, waivedForOwnUsers: .restricted, judge: { runAsUser($0) }),
+    PodSecurityCheck(levels: [.restricted], since: 19, judge: { requiredSeccompProfile($0) }),
   ]
 
   private typealias Subject = PodSecuritySubject
@@ -80,7 +84,10 @@ struct PodSecurityCheck: Sendable {
   private static func additions(to pod: Subject, besides allowed: Set<String>) -> String? {
     var forbidden: Set<String> = []
     let containers = pod.containers { context in
-      let added = Set(context["capabilities"]["add"].strings).subtracting(allowed)
+      // Swift's strings take the Kelvin sign for a K, so the names are compared by their bytes.
+      let added = context["capabilities"]["add"].strings.filter { name in
+        !allowed.contains { $0.utf8.elementsEqual(name.utf8) }
+      }
       forbidden.formUnion(added)
       return !added.isEmpty
     }
@@ -141,12 +148,13 @@ struct PodSecurityCheck: Sendable {
     return "procMount (\(setters.description) must not set securityContext.procMount to \(Subject.list(values)))"
   }
 
-  private static let seLinuxTypes: Set<String> = [
-    "", "container_t", "container_init_t", "container_kvm_t", "container_engine_t",
+  /// The allowed types, each with the minor version that first allowed it.
+  private static let seLinuxTypes: [String: Int] = [
+    "": 0, "container_t": 0, "container_init_t": 0, "container_kvm_t": 0, "container_engine_t": 31,
   ]
 
   private static func seLinuxOptions(_ pod: Subject) -> String? {
-    func isTypeBad(_ options: Value) -> Bool { !seLinuxTypes.contains(options["type"].string ?? "") }
+    func isTypeBad(_ options: Value) -> Bool { seLinuxTypes[options["type"].string ?? "", default: .max] > pod.minor }
     let setters = pod.setters(of: "seLinuxOptions") {
       isTypeBad($0) || !$0["user"].isEmpty || !$0["role"].isEmpty
     }
@@ -167,9 +175,30 @@ struct PodSecurityCheck: Sendable {
       + "\(Subject.list(types(of: setters.values))))"
   }
 
+  private static func seccompAnnotations(_ pod: Subject) -> String? {
+    let domain: String = "seccomp.security.alpha.kubernetes.io"
+    let keys: [String] = pod.containers.map { "container.\(domain)/\($0["name"].string ?? "")" } + ["\(domain)/pod"]
+    let found: [String] = keys.sorted().compactMap { key in
+      guard let profile = pod.annotations[key].string, !["runtime/default", "docker/default"].contains(profile),
+        !profile.hasPrefix("localhost/")
+      else { return nil }
+      return "\(key)=\(quoted(profile))"
+    }
+    if found.isEmpty { return nil }
+    return "seccompProfile (forbidden \(Subject.plural("annotation", found.count)) \(found.joined(separator: ", ")))"
+  }
+
+  /// The minor version that first allowed a sysctl.
+  private static func firstVersion(ofSysctl name: String) -> Int {
+    if name == "net.ipv4.tcp_rmem" || name == "net.ipv4.tcp_wmem" { return 32 }
+    guard SysctlName.safe.contains(name) else { return .max }
+    if name.hasPrefix("net.ipv4.tcp_keepalive_") || name == "net.ipv4.tcp_fin_timeout" { return 29 }
+    return name == "net.ipv4.ip_local_reserved_ports" ? 27 : 0
+  }
+
   private static func sysctls(_ pod: Subject) -> String? {
     let names = pod.spec["securityContext"]["sysctls"].elements.map { $0["name"].string ?? "" }
-      .filter { !SysctlName.safe.contains($0) }
+      .filter { firstVersion(ofSysctl: $0) > pod.minor }
     return names.isEmpty ? nil : "forbidden sysctls (\(names.joined(separator: ", ")))"
   }
 

@@ -23,8 +23,6 @@ public enum PodSecurityLevel: String, Sendable, CaseIterable {
 /// What the labels of a namespace ask of its pods. Source: Kubernetes, "Pod Security Admission".
 public struct PodSecurityPolicy: Sendable, Equatable {
   /// A level as of some version of Kubernetes, such as `restricted:latest`.
-  ///
-  /// Versions before 1.32 are judged as 1.32.
   public struct Standard: Sendable, Equatable, CustomStringConvertible {
     public var level = PodSecurityLevel.privileged
     public var version = "latest"
@@ -105,11 +103,12 @@ extension PodSecurityPolicy.Standard {
   /// A reason each, and in parentheses who does it.
   private func findings(in pod: Value) -> [String] {
     if level == .privileged { return [] }
-    let subject = PodSecuritySubject(pod)
-    let minor = Int(version.dropFirst("v1.".count)) ?? .max
-    let judged: KubernetesVersion = KubernetesVersion(rawValue: min(minor, served.minor)) ?? .oldest
+    let minor: Int = min(Int(version.dropFirst("v1.".count)) ?? .max, served.minor)
+    let subject = PodSecuritySubject(pod, minor: minor)
+    let judged: KubernetesVersion = KubernetesVersion(rawValue: minor) ?? .oldest
     let hasOwnUsers: Bool = subject.spec["hostUsers"] == false && judged.has(.userNamespacesPodSecurityStandards)
-    return PodSecurityCheck.all.filter { $0.levels.contains(level) && $0.since <= minor }.compactMap {
+    return PodSecurityCheck.all.filter { $0.levels.contains(level) && $0.since <= minor && minor < $0.until }.compactMap
+    {
       hasOwnUsers && $0.waivedForOwnUsers == level ? nil : $0.judge(subject)
     }
   }

@@ -6,8 +6,11 @@ struct PodSecuritySubject {
   let spec: Value
   /// All of them, in the order in which refusals name them.
   let containers: [Value]
+  /// The minor version of Kubernetes whose standards apply.
+  let minor: Int
 
-  init(_ pod: Value) {
+  init(_ pod: Value, minor: Int) {
+    self.minor = minor
     annotations = pod["metadata"]["annotations"]
     spec = pod["spec"]
     containers = ["initContainers", "containers", "ephemeralContainers"].flatMap { [spec] in spec[$0].elements }

@@ -20,7 +20,10 @@ extension Admission {
       guard subresource.isEmpty || subresource == "ephemeralcontainers",
         old.isNull || Self.rights(of: object) != Self.rights(of: old)
       else { return }
-      let policy = try await securityPolicy(of: namespace, auditing: object, at: resource.version)
+      // A pod can outlive a namespace that was finalized by force, and must not become privileged by that.
+      guard let policy = try await securityPolicy(of: namespace, auditing: object, at: resource.version) else {
+        throw .notFound(GroupResource(group: "", resource: "namespaces"), name: namespace)
+      }
       RequestAudit.current?.annotate("pod-security.kubernetes.io/enforce-policy", policy.enforced.description)
       if let violations = policy.enforced.violations(by: object) {
         throw .forbidden(
@@ -29,18 +32,20 @@ extension Admission {
       }
       Self.warn(of: object, policy, warnings)
     default:
-      guard warnings != nil, subresource.isEmpty, let template = Self.template(of: object, resource)
+      guard warnings != nil, subresource.isEmpty, let template = Self.template(of: object, resource),
+        let policy = try await securityPolicy(of: namespace, auditing: template, at: resource.version)
       else { return }
-      Self.warn(
-        of: template, try await securityPolicy(of: namespace, auditing: template, at: resource.version), warnings)
+      Self.warn(of: template, policy, warnings)
     }
   }
 
   /// - Parameter pod: where it violates the namespace's `audit` standard, the audit log is told.
+  /// - Returns: nil if the namespace doesn't exist.
   private func securityPolicy(
     of namespace: String, auditing pod: Value, at version: KubernetesVersion
-  ) async throws(StatusError) -> PodSecurityPolicy {
-    let labels = try await find("", "namespaces", "", namespace)?["metadata"]["labels"] ?? .null
+  ) async throws(StatusError) -> PodSecurityPolicy? {
+    guard let found = try await find("", "namespaces", "", namespace) else { return nil }
+    let labels: Value = found["metadata"]["labels"]
     if let audit = RequestAudit.current, audit.isRecorded {
       // The labels of `audit` are read as those of `warn` are.
       let audited = PodSecurityPolicy(
