@@ -40,6 +40,17 @@ struct StaleCacheTests {
     try await client.get(.configMaps, namespace: "default", name: "settings")
   }
 
+  @Test("doesn't take a damaged object that it refers to for absent")
+  func damagedReference() async throws {
+    try await withServer { (client) async throws in
+      try await store.set("/registry/namespaces/damaged", "{")
+      let error = await #expect(throws: StatusError.self) {
+        try await client.create(.configMaps, namespace: "damaged", ["metadata": ["name": "c"]])
+      }
+      #expect(error?.code == 500)
+    }
+  }
+
   @Test("keeps what others wrote meanwhile")
   func patches() async throws {
     try await withServer { (client) async throws in

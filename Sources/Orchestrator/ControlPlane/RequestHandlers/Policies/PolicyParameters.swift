@@ -40,16 +40,19 @@ struct PolicyParameters: Sendable {
           "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")
       }
     }
-    let found = try await objects(reference, of: resource, in: namespace)
+    guard let found = try await objects(reference, of: resource, in: namespace) else {
+      return .wrong("paramRef.selector is invalid")
+    }
     if found.isEmpty, reference["parameterNotFoundAction"] == "Deny" {
       return .wrong("no params found for policy binding with `Deny` parameterNotFoundAction")
     }
     return .found(found)
   }
 
+  /// - Returns: nil if the selector is invalid.
   private func objects(
     _ reference: Value, of resource: ResourceDefinition, in namespace: String
-  ) async throws(StatusError) -> [Value] {
+  ) async throws(StatusError) -> [Value]? {
     if let name = reference["name"].string, !name.isEmpty {
       let (group, plural) = (resource.kind.group, resource.plural)
       guard let object = try await find(group, plural, namespace, name) else { return [] }
@@ -58,7 +61,7 @@ struct PolicyParameters: Sendable {
       let version = scheme().resource(resource.groupResource)
       return [resource.storage.served((version ?? resource).storage.stored(object))]
     }
-    guard let selector = try? LabelSelector(object: reference["selector"]) else { return [] }
+    guard let selector = try? LabelSelector(object: reference["selector"]) else { return nil }
     try cache.checkDecrypted(prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : "")
     let stored = cache.list(prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : nil)
     return try await converter.served(Array(stored.objects), as: resource)

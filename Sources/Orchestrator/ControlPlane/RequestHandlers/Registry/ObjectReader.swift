@@ -68,8 +68,7 @@ package final class ObjectReader: Sendable {
     }
     let found = try await storing { () throws(StoreError) in try await store.get(key).record }
     guard let record = found else { return nil }
-    try record.checkDecrypted()
-    return (try? Value(json: record.value)).map { definition.storage.served($0) }
+    return definition.storage.served(try record.parsed())
   }
 
   package static let nodePrefix: String =
@@ -91,5 +90,15 @@ package final class ObjectReader: Sendable {
   /// Waits until the cache has every write that ended before this call.
   package func syncCache() async throws(StatusError) {
     try await waitForCache(storing { () throws(StoreError) in try await revisions.read() })
+  }
+}
+
+extension StoreRecord {
+  /// - Throws: 500 for a record that can't be decrypted or parsed. Admission must not take such an object for absent.
+  func parsed() throws(StatusError) -> Value {
+    try checkDecrypted()
+    do { return try Value(json: value) } catch {
+      throw .internalError("the stored object \(String(decoding: key, as: UTF8.self)) can't be read: \(error)")
+    }
   }
 }

@@ -73,10 +73,7 @@ struct ServiceAllocator: Sendable {
     let record = try await storing { () throws(StoreError) in
       try await store.get("/registry/services/specs/\(name)").record
     }
-    try record?.checkDecrypted()
-    guard let record, let service = try? Value(json: record.value),
-      ServiceAllocation.keys(of: service).contains(address.key)
-    else { return }
+    guard let record, ServiceAllocation.keys(of: try record.parsed()).contains(address.key) else { return }
     throw .forbidden(resource.groupResource, name: address.name, why: "the service \(name) has this address")
   }
 }
