@@ -92,7 +92,8 @@ private struct Cases {
       .pods, namespace: "default", name: "p", .merge, ["status": ["nominatedNodeName": "n"]], subresource: "status")
     _ = try await admin.list(.nodes)
     try await admin.create(
-      .pods, namespace: "default", ["target": ["name": "node-1"]], name: "p", subresource: "binding")
+      .pods, namespace: "default", ["metadata": ["name": "p"], "target": ["name": "node-1"]], name: "p",
+      subresource: "binding")
     let bound = try await admin.get(.pods, namespace: "default", name: "p")
     #expect(bound["status"].has("nominatedNodeName") != isNew)
     for pod in [bound, try await makePod("placed", ["nodeName": "node-1"])] {
@@ -205,9 +206,11 @@ private struct Cases {
   func resize() async throws {
     let feature = "InPlacePodLevelResourcesVerticalScaling"
     try await makePod("sized", ["nodeName": "node-1", "resources": ["limits": ["cpu": "1"]]])
+    try await makePod("stranded", ["nodeName": "gone", "resources": ["limits": ["cpu": "1"]]])
+    var name: String = "sized"
     func resize() async throws -> Value {
       try await admin.patch(
-        .pods, namespace: "default", name: "sized", .merge, ["spec": ["resources": ["limits": ["cpu": "2"]]]],
+        .pods, namespace: "default", name: name, .merge, ["spec": ["resources": ["limits": ["cpu": "2"]]]],
         subresource: "resize")
     }
     #expect(try await refusal(resize).contains("requires features \(feature) which"))
@@ -220,6 +223,8 @@ private struct Cases {
       .nodes, name: "node-1", .merge, ["status": ["allocatable": ["cpu": "1"]]], subresource: "status")
     _ = try await admin.list(.nodes)
     #expect(try await refusal(resize) == "")
+    name = "stranded"
+    #expect(try await refusal(resize).hasSuffix("node \"gone\" not found"))
   }
 
   func quota() async throws {

@@ -16,17 +16,12 @@ extension Admission {
 
   /// PodResizeValidator and NodeDeclaredFeatureValidator: refuses a resize that the pod's kubelet would never carry out.
   func admitResize(_ pod: Value, from old: Value, of resource: ResourceDefinition) async throws(StatusError) {
-    guard let name: String = pod["spec"]["nodeName"].string, let node: Value = try await find("", "nodes", "", name)
-    else { return }
+    guard let name: String = pod["spec"]["nodeName"].string else { return }
     func refusal(_ why: String) -> StatusError { .forbidden(resource.groupResource, name: PodView(pod).name, why: why) }
-    if resource.version.has(.podResizeAdmission), let (cause, why) = Self.obstacle(to: PodView(pod), on: NodeView(node))
-    {
-      var error: StatusError = refusal(why)
-      // The cause shows autoscalers that the pod has to move.
-      error.details?.causes = [StatusError.Cause(reason: cause, message: why)]
-      throw error
+    guard let node: Value = try await find("", "nodes", "", name) else {
+      if resource.version.has(.podResizeAdmission) { throw refusal("node \(quoted(name)) not found") }
+      return
     }
-    guard resource.version.has(.nodeDeclaredFeatures) else { return }
     var needed: [String] = []
     if pod["spec"]["resources"] != old["spec"]["resources"] { needed.append("InPlacePodLevelResourcesVerticalScaling") }
     let pairs = zip(PodView(pod).initContainers, PodView(old).initContainers)
@@ -35,8 +30,16 @@ extension Admission {
     }
     let declared: [String] = node["status"]["declaredFeatures"].strings
     let missing: String = needed.filter { !declared.contains($0) }.joined(separator: ", ")
-    if missing.isEmpty { return }
-    throw refusal("pod update requires features \(missing) which are not available on node \(quoted(name))")
+    if resource.version.has(.nodeDeclaredFeatures), !missing.isEmpty {
+      throw refusal("pod update requires features \(missing) which are not available on node \(quoted(name))")
+    }
+    if resource.version.has(.podResizeAdmission), let (cause, why) = Self.obstacle(to: PodView(pod), on: NodeView(node))
+    {
+      var error: StatusError = refusal(why)
+      // The cause shows autoscalers that the pod has to move.
+      error.details?.causes = [StatusError.Cause(reason: cause, message: why)]
+      throw error
+    }
   }
 
   private static func obstacle(to pod: PodView, on node: NodeView) -> (cause: String, why: String)? {
@@ -47,7 +50,8 @@ extension Admission {
       )
     }
     let shortages: [String] = ["cpu", "memory"].compactMap { name in
-      guard let most: Quantity = node.allocatable.find(name), pod.requests[name] > most else { return nil }
+      let most: Quantity = node.allocatable[name]
+      guard pod.requests[name] > most else { return nil }
       let amounts: [Int64] = [pod.requests[name], most].map { name == "cpu" ? $0.milliValue : $0.value }
       return "\(name), requested: \(amounts[0]), allocatable: \(amounts[1])"
     }
