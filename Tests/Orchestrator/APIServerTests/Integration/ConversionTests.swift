@@ -285,6 +285,7 @@ struct ConversionTests {
       }
       var entry = judge.entry(about: ["sites"])
       entry["rules"][0]["apiVersions"] = ["v1"]
+      entry["matchConditions"] = [["name": "converted", "expression": "has(object.spec.address)"]]
       try await client.create(
         .mutatingWebhooks, ["metadata": ["name": "m"], "webhooks": [entry]])
       let made = try await client.create(

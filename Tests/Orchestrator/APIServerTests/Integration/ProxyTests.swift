@@ -84,6 +84,7 @@ struct ProxyTests {
     #expect(try exchange("GET", "/").outgoing.target == "/")
     #expect(try exchange("POST", "?x").outgoing.target == "/?x")
     #expect(try exchange("GET", "/é").outgoing.target == "/%c3%a9")
+    #expect(try exchange("GET", #"/?q=up{a="b"}"#).outgoing.target == "/?q=up%7Ba=%22b%22%7D")
     #expect(try exchange("GET", "?x=1").redirection?.fields["Location"] == Self.prefix + "/?x=1")
     #expect(try exchange("GET", "/").redirection == nil)
     #expect(try exchange("POST", "").redirection == nil)

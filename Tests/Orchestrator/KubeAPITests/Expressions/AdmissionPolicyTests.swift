@@ -47,6 +47,20 @@ import Testing
     #expect(denials.map(\.reason) == ["", "Forbidden", "", "", ""])
   }
 
+  @Test("compute audit annotations, whose failures follow the failure policy", arguments: ["Fail", "Ignore"])
+  func annotations(_ failurePolicy: String) {
+    let verdict = Self.policy([
+      "failurePolicy": Value(failurePolicy),
+      "auditAnnotations": [
+        ["key": "broken", "valueExpression": "string(object.spec.absent)"], ["key": "none", "valueExpression": "null"],
+        ["key": "blank", "valueExpression": "' '"], ["key": "size", "valueExpression": "string(object.spec.replicas)"],
+      ],
+    ]).verdict(on: Self.facts)
+    #expect(verdict.denials.isEmpty)
+    #expect(verdict.annotations.map { "\($0.key)=\($0.text)" } == ["size=5"])
+    #expect(verdict.annotationFailure?.hasSuffix("no such key: absent") == (failurePolicy == "Fail" ? true : nil))
+  }
+
   @Test("see the namespace and what they are configured by") func facts() {
     let spec: Value = [
       "paramKind": ["apiVersion": "v1", "kind": "ConfigMap"],

@@ -31,81 +31,37 @@ package struct Reviews: Sendable {
     self.environment = environment
   }
 
-  func answer(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+  func answer(_ call: ResourceCall, admittedBy admission: DynamicAdmission) async throws(StatusError) -> HTTPResponse {
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
     let options = try WriteOptions(call.request, kind: "CreateOptions")
     let body = try RequestBody(call.request, of: call.resource)
     let warnings = try body.judge(options.fieldValidation) {
       .strict(call.resource.kind, unknown: $0, duplicates: $1)
     }
-    var review = body.value
-    review.setDefault("metadata", to: [:])
+    var sent: Value = body.value
+    if call.resource.kind.group == "authorization.k8s.io" {
+      // The schema requires this field, so a webhook's decoder may too.
+      sent["status"].setDefault(call.resource.plural == "selfsubjectrulesreviews" ? "incomplete" : "allowed", to: false)
+    }
+    var review = try await admission.admit(sent, call, options) { (review) throws(StatusError) in
+      try ReviewValidation.check(review, of: call.resource, namespace: call.namespace)
+    }
     let spec = review["spec"]
     switch call.resource.kind.kind {
     case "SelfSubjectReview":
       review["metadata"]["creationTimestamp"] = Value(environment.now())
       review["status"] = ["userInfo": call.user.value]
     case "TokenReview":
-      if spec["token"].isEmpty { throw .badRequest("token is required for TokenReview in authentication") }
       review["status"] = await tokenStatus(spec)
     case "SelfSubjectAccessReview":
-      try check(spec, [], call)
       review["status"] = await access(spec, by: call.user, askedIn: call.request)
     case "SelfSubjectRulesReview":
-      guard let namespace = spec["namespace"].string, !namespace.isEmpty else {
-        throw .badRequest("no namespace on request")
-      }
-      review["status"] = rules(of: call.user, in: namespace)
+      review["status"] = rules(of: call.user, in: spec["namespace"].string ?? "")
     default:
       let user = UserInfo(value: spec, name: "user")
-      var problems: [FieldError] = []
-      if user.name.isEmpty, user.groups.isEmpty {
-        problems.append(
-          .invalid(FieldPath("spec.user"), "", "at least one of user or group must be specified"))
-      }
-      if call.resource.isNamespaced { problems += Self.problems(of: spec, in: call.namespace) }
-      try check(spec, problems, call)
       review["status"] = await access(spec, by: KubeletClient.completing(user))
     }
     return answers.plain(review, status: 201).warning(warnings)
-  }
-
-  /// - Throws: 422 for `problems`, and where it isn't one thing that is asked.
-  private func check(
-    _ spec: Value, _ problems: [FieldError], _ call: ResourceCall
-  ) throws(StatusError) {
-    let (resource, other) = (spec["resourceAttributes"], spec["nonResourceAttributes"])
-    var errors: [FieldError] = []
-    if !resource.isNull, !other.isNull {
-      errors.append(
-        .invalid(
-          FieldPath("spec.nonResourceAttributes"), other,
-          "cannot be specified in combination with resourceAttributes"))
-    } else if resource.isNull, other.isNull {
-      errors.append(
-        .invalid(
-          FieldPath("spec.resourceAttributes"), .null,
-          "exactly one of nonResourceAttributes or resourceAttributes must be specified"))
-    }
-    errors += problems
-    if !errors.isEmpty { throw .invalid(call.resource.kind, name: "", errors) }
-  }
-
-  /// Who may ask in one namespace may ask about that alone.
-  private static func problems(of spec: Value, in namespace: String) -> [FieldError] {
-    var errors: [FieldError] = []
-    let (resource, other) = (spec["resourceAttributes"], spec["nonResourceAttributes"])
-    if !resource.isNull, resource["namespace"].string ?? "" != namespace {
-      errors.append(
-        .invalid(
-          FieldPath("spec.resourceAttributes.namespace"), .string(resource["namespace"].string ?? ""),
-          "must match metadata.namespace"))
-    }
-    if !other.isNull {
-      errors.append(
-        .invalid(FieldPath("spec.nonResourceAttributes"), other, "disallowed on this kind of request"))
-    }
-    return errors
   }
 
   /// Whose a token is, and for which of the audiences that the asker names, or else of this API's, it is good.
@@ -163,7 +119,7 @@ package struct Reviews: Sendable {
   private func rules(of user: UserInfo, in namespace: String) -> Value {
     let rules = authorizer.rules(of: user, in: namespace)
     return [
-      "incomplete": Value(authorizer.chain != nil),
+      "incomplete": Value(authorizer.chain != nil || authorizer.authorizesNodes && user.nodeName != nil),
       "nonResourceRules": .array(rules.filter { !$0.paths.isEmpty }.map(\.value)),
       "resourceRules": .array(rules.filter { $0.paths.isEmpty }.map(\.value)),
     ]

@@ -10,7 +10,8 @@ import Primitives
 /// |---|---|
 /// | admit | a new object's namespace exists and isn't on its way out; some namespaces stay |
 /// | mutate | a pod's service account, tolerations, priority, runtime class and amounts; a claim's and an ingress's class, and what keeps volumes in use; what keeps pods off new nodes |
-/// | mutateUpdate | a pod keeps its default tolerations and its priority |
+/// | mutateUpdate | a pod keeps its default tolerations and its priority; a resize gets the limit ranges' defaults |
+/// | validateMutated | ServiceAccount and RuntimeClass, for a new pod that a policy or a webhook has changed |
 /// | admitAmounts | pods and claims ask for what the namespace's limit ranges allow |
 /// | admitPriorityClass | one priority class at most is the default |
 /// | admitSecurity | pods do no more than the namespace's labels allow, and these can be read |
@@ -54,6 +55,8 @@ package struct Admission: Sendable {
   var priorityClasses: @Sendable () -> [Value] = { [] }
   /// The labels of a node; null where the cache has no such node.
   var nodeLabels: @Sendable (_ name: String) -> Value = { _ in .null }
+  /// Whether the cache has a namespace in the phase `Terminating`.
+  var isTerminating: @Sendable (_ namespace: String) -> Bool = { _ in false }
 
   /// Namespaces that can't be deleted.
   static let lastingNamespaces: Set<String> = ["default", "kube-public", "kube-system"]
@@ -94,8 +97,12 @@ package struct Admission: Sendable {
   }
 
   /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.
-  func mutateUpdate(_ pod: inout Value, from old: Value, of resource: ResourceDefinition) {
+  func mutateUpdate(_ pod: inout Value, from old: Value, of resource: ResourceDefinition, subresource: String) {
     guard resource.isPod else { return }
+    if subresource == "resize", !PodView(old).isBeingDeleted {
+      LimitRanges(limitRanges(PodView(old).namespace)).complete(&pod)
+    }
+    guard subresource.isEmpty else { return }
     if pod["spec"]["tolerations"] != old["spec"]["tolerations"] { addTolerations(&pod) }
     for key in ["priority", "preemptionPolicy"] { pod["spec"].setDefault(key, to: old["spec"][key]) }
   }
@@ -118,7 +125,7 @@ package struct Admission: Sendable {
   /// A claim that names no class gets the default one: of several the newest. Source: Kubernetes, "Storage Classes".
   private func mutateClaim(_ claim: inout Value) {
     Self.add(VolumeClaimView.protection, to: &claim)
-    guard claim["spec"]["storageClassName"].isNull else { return }
+    guard VolumeClaimView(claim).takesDefaultClass else { return }
     let newest = Self.newest(storageClasses().map(StorageClassView.init).filter(\.isDefault))
     if let newest { claim["spec"]["storageClassName"] = Value(newest.name) }
   }
@@ -186,24 +193,23 @@ package struct Admission: Sendable {
     }
   }
 
-  /// Gives a pod what its way of being run needs. Source: Kubernetes, "Runtime Class" and "Pod Overhead".
-  private func applyRuntimeClass(
-    _ pod: inout Value, _ resource: ResourceDefinition
-  ) async throws(StatusError) {
-    let name = pod["spec"]["runtimeClassName"].string ?? ""
-    let refusal: String?
-    if name.isEmpty {
-      refusal = RuntimeClassView.refusal(ofOverhead: pod["spec"]["overhead"])
-    } else if let found = try await find("node.k8s.io", "runtimeclasses", "", name) {
-      refusal = RuntimeClassView(found).complete(&pod)
-    } else {
-      refusal = "pod rejected: RuntimeClass \(quoted(name)) not found"
-    }
-    guard let refusal else { return }
-    throw .forbidden(resource.groupResource, name: Self.nameForRefusals(of: pod), why: refusal)
+  // MARK: Checks
+
+  /// Checks a new pod again after policies and webhooks, since a reinvoked one runs after the last call of `mutate`.
+  func validateMutated(_ pod: Value, of resource: ResourceDefinition, namespace: String) async throws(StatusError) {
+    guard resource.isPod else { return }
+    try await validateServiceAccount(of: pod, resource, namespace: namespace, isNew: true)
+    try await validateOverhead(of: pod, resource)
   }
 
-  // MARK: Checks
+  /// - Parameter isNew: false for a write of the subresource `ephemeralcontainers`.
+  func validateServiceAccount(
+    of pod: Value, _ resource: ResourceDefinition, namespace: String, isNew: Bool
+  ) async throws(StatusError) {
+    guard givesServiceAccounts else { return }
+    try await ServiceAccountAdmission(find: find, pods: resource.groupResource)
+      .validate(pod, namespace: namespace, isNew: isNew)
+  }
 
   /// NamespaceLifecycle, for a new object of a namespaced resource.
   func admitCreate(
@@ -220,9 +226,12 @@ package struct Admission: Sendable {
     let isEnding =
       found["status"]["phase"].string == "Terminating"
       || !found["metadata"]["deletionTimestamp"].isNull
-    guard isEnding else { return nil }
+    return isEnding ? terminationRefusal(of: nameForRefusals(of: object), resource, in: namespace) : nil
+  }
+
+  static func terminationRefusal(of name: String, _ resource: ResourceDefinition, in namespace: String) -> StatusError {
     var error = StatusError.forbidden(
-      resource.groupResource, name: Self.nameForRefusals(of: object),
+      resource.groupResource, name: name,
       why: "unable to create new content in namespace \(namespace) because it is being terminated")
     error.details?.causes = [
       StatusError.Cause(
@@ -255,7 +264,7 @@ package struct Admission: Sendable {
   private func growthRefusal(from old: VolumeClaimView, to claim: VolumeClaimView) -> String? {
     guard !old.object.isNull, claim.size > old.size else { return nil }
     let storageClass = storageClasses().first { StorageClassView($0).name == claim.className }
-    if let storageClass, storageClass["allowVolumeExpansion"] == true { return nil }
+    if let storageClass, old.className == claim.className, storageClass["allowVolumeExpansion"] == true { return nil }
     return
       "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize"
   }
@@ -293,6 +302,9 @@ extension Admission {
       cache.values(prefix: "/registry/priorityclasses/")
     } nodeLabels: { name in
       cache.get(key: ObjectReader.nodePrefix + name, prefix: ObjectReader.nodePrefix)?.labels ?? .null
+    } isTerminating: { namespace in
+      let prefix: String = "/registry/namespaces/"
+      return cache.get(key: prefix + namespace, prefix: prefix)?.fields["status.phase"] == "Terminating"
     }
   }
 }

@@ -1,4 +1,3 @@
-import HTTPServer
 import KubeAPI
 import KubeClient
 import KubeSchema
@@ -38,12 +37,27 @@ final class DynamicAdmission: Sendable {
   /// - Returns: the changed object; nil where nobody changed it.
   func mutate(_ object: Value, from old: Value, _ write: WriteRequest) async throws(StatusError) -> Value? {
     guard let author = write.options.author else { return nil }
-    return try await mutate(write.resource, write.options.warnings) {
-      AdmissionRequest(
+    let changed = try await mutate(write.resource, write.options.warnings) {
+      var request = AdmissionRequest(
         object, from: old, of: write.resource, write.subresource, in: write.namespace, write.options, by: author)
+      if write.isCreate { Self.dropServerFields(of: &request.object) }
+      return request
     } complete: { (object) async throws(StatusError) in
-      guard write.isCreate else { return }
+      guard write.isCreate else {
+        return plugins.mutateUpdate(&object, from: old, of: write.resource, subresource: write.subresource)
+      }
       try await plugins.mutate(&object, of: write.resource, namespace: write.namespace, random: random)
+    }
+    if let changed, write.isCreate {
+      try await plugins.validateMutated(changed, of: write.resource, namespace: write.namespace)
+    }
+    return changed
+  }
+
+  /// Removes the metadata that a client can't set in a create. Many webhooks skip an object with a deletionTimestamp.
+  private static func dropServerFields(of object: inout Value) {
+    for key in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
+      object["metadata"].remove(key)
     }
   }
 
@@ -88,49 +102,66 @@ final class DynamicAdmission: Sendable {
       var request = AdmissionRequest(
         .null, from: resource.storage.served(old.value), of: resource, "", in: old.namespace, options, by: author)
       request.options = deletion.value(with: options)
+      request.isOfCollection = deletion.isOfCollection
       return request
     }
   }
 
-  // MARK: Subresources
+  // MARK: Objects that aren't stored
 
-  /// Admits the body of a subresource that has a kind of its own: Binding, Eviction, Scale, TokenRequest.
+  /// Admits a Binding, an Eviction, a Scale, a TokenRequest or a review.
+  ///
+  /// - Parameter prepare: the kind's own defaults and validation, which run between the two phases.
+  /// - Returns: the object that the validating phase has seen.
   func admit(
-    _ object: Value, from old: Value = .null, _ call: ResourceCall, _ options: WriteOptions
+    _ sent: Value, from old: Value = .null, _ call: ResourceCall, _ options: WriteOptions,
+    prepare: (inout Value) throws(StatusError) -> Void = { _ in }
   ) async throws(StatusError) -> Value {
     let operation = old.isNull ? AdmissionRequest.Operation.create : .update
-    let changed = try await review(call.resource, call.warnings) {
+    var object: Value = old.isNull ? try Self.decode(sent, call) : sent
+    let name: String = call.info.name.isEmpty ? AnyObjectView(object).name : call.info.name
+    // NamespaceLifecycle exempts reviews, because a refusal would show that the namespace exists.
+    if old.isNull, !call.resource.isReview, plugins.isTerminating(call.namespace) {
+      throw Admission.terminationRefusal(of: name, call.resource, in: call.namespace)
+    }
+    func request() -> AdmissionRequest {
       AdmissionRequest(
         operation: operation, resource: call.resource, subresource: call.info.subresource, namespace: call.namespace,
-        name: call.info.name, object: object, old: old, options: options.value(for: operation),
-        isDryRun: options.isDryRun, user: call.user)
+        name: name, object: object, old: old, options: options.value(for: operation), isDryRun: options.isDryRun,
+        user: call.user)
     }
-    return changed ?? object
+    if let changed = try await mutate(call.resource, call.warnings, request, complete: { _ in }) { object = changed }
+    try prepare(&object)
+    try await validate(call.resource, call.warnings, request)
+    return object
+  }
+
+  /// Brings a body into the form of its kind. Policies and webhooks trust an object's types and its namespace.
+  private static func decode(_ sent: Value, _ call: ResourceCall) throws(StatusError) -> Value {
+    let kind: GroupVersionKind = call.resource.subresource(call.info.subresource)?.kind ?? call.resource.kind
+    guard let schema = SchemaCatalog.kubernetes.schema(for: kind) else { throw .internalError("no schema for \(kind)") }
+    var object: Value
+    do throws(SchemaError) { object = try schema.decode(sent).value } catch { throw .undecodable(kind, error.message) }
+    object["kind"] = Value(kind.kind)
+    object["apiVersion"] = Value(kind.apiVersion)
+    object.setDefault("metadata", to: [:])
+    try call.checkNamespace(of: &object)
+    // The UID of a Binding or a TokenRequest is a precondition.
+    if kind.kind != "Binding", kind.kind != "TokenRequest" { dropServerFields(of: &object) }
+    return object
   }
 
   /// Admits exec, attach, port-forward and proxy.
-  func admitConnect(_ call: ResourceCall) async throws(StatusError) {
-    _ = try await review(call.resource, call.warnings) {
+  ///
+  /// - Returns: the admitted ``ConnectOptions``. The handler must act on these, and not read the query again.
+  func admitConnect(_ call: ResourceCall) async throws(StatusError) -> Value {
+    let options: Value = try ConnectOptions.parse(call)
+    let changed = try await review(call.resource, call.warnings) {
       AdmissionRequest(
         operation: .connect, resource: call.resource, subresource: call.info.subresource, namespace: call.namespace,
-        name: call.info.name, object: Self.connectionOptions(call), user: call.user)
+        name: call.info.name, object: options, user: call.user)
     }
-  }
-
-  /// The object that a connection's query stands for, such as `PodExecOptions`.
-  private static func connectionOptions(_ call: ResourceCall) -> Value {
-    let (target, kind) = (call.request.target, call.resource.subresource(call.info.subresource)?.kind)
-    var options: Value = ["kind": Value(kind?.kind), "apiVersion": Value(kind?.apiVersion)]
-    if call.info.subresource == "proxy" {
-      options["path"] = Value("/" + call.info.rest.joined(separator: "/"))
-      return options
-    }
-    for name in ["stdin", "stdout", "stderr", "tty"] where target.isTrue(name) { options[name] = true }
-    options["container"] = Value(target.value(of: "container"))
-    let (command, ports) = (target.values(of: "command"), target.values(of: "ports"))
-    if !command.isEmpty { options["command"] = Value(command) }
-    if !ports.isEmpty { options["ports"] = .array(ports.compactMap { Int64($0) }.map(Value.integer)) }
-    return options
+    return changed ?? options
   }
 
   /// Runs both phases, for requests that have no steps between them.
@@ -167,22 +198,24 @@ extension AdmissionRequest {
     if isOfNamespace { self.namespace = name }
     if object.isNull { return }
     // The pipeline writes these later, and has taken the version out.
-    if resource.isNamespaced { self.object["metadata"].setDefault("namespace", to: Value(namespace)) }
-    self.object["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
+    if resource.isNamespaced {
+      self.object["metadata"].setDefault("namespace", to: Value(namespace))
+    } else {
+      self.object["metadata"].remove("namespace")
+    }
+    if !old.isNull { self.object["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"] }
   }
 }
 
 extension WriteOptions {
   /// As webhooks are told of them.
   fileprivate func value(for operation: AdmissionRequest.Operation) -> Value {
-    // A PUT or an apply may make an object.
-    var value: Value = [
-      "kind": operation == .create ? "CreateOptions" : Value(kind), "apiVersion": "meta.k8s.io/v1",
-    ]
+    // Admission knows no patches: a patch is an update, or a create if it makes the object.
+    let kind: Value = operation == .create ? "CreateOptions" : operation == .update ? "UpdateOptions" : "DeleteOptions"
+    var value: Value = ["kind": kind, "apiVersion": "meta.k8s.io/v1"]
     if isDryRun { value["dryRun"] = ["All"] }
     if namesManager { value["fieldManager"] = Value(fieldManager) }
-    if fieldValidation != .warn { value["fieldValidation"] = Value(fieldValidation.rawValue) }
-    if operation == .update, let force { value["force"] = .bool(force) }
+    if namesValidation { value["fieldValidation"] = Value(fieldValidation.rawValue) }
     return value
   }
 }
@@ -191,7 +224,11 @@ extension DeleteOptions {
   fileprivate func value(with options: WriteOptions) -> Value {
     var value = options.value(for: .delete)
     value["gracePeriodSeconds"] = gracePeriodSeconds.map(Value.integer) ?? .null
-    value["propagationPolicy"] = Value(propagation?.rawValue)
+    if let orphansDependents {
+      value["orphanDependents"] = .bool(orphansDependents)
+    } else {
+      value["propagationPolicy"] = Value(propagation?.rawValue)
+    }
     value["preconditions"]["uid"] = Value(uid)
     value["preconditions"]["resourceVersion"] = Value(revision.map { String($0.rawValue) })
     return value

@@ -30,7 +30,7 @@ struct ServiceAccountAdmission: Sendable {
   /// What a refusal names: the pod's resource.
   let pods: GroupResource
 
-  /// - Throws: 403 where the account doesn't exist, or a mirror pod wants one.
+  /// - Throws: 403 where the account doesn't exist or forbids one of the pod's Secrets, or a mirror pod wants one.
   func mutate(
     _ pod: inout Value, namespace: String, random: inout RandomSource
   ) async throws(StatusError) {
@@ -47,6 +47,50 @@ struct ServiceAccountAdmission: Sendable {
     if mounts { Self.mount(&pod["spec"], random: &random) }
     if pod["spec"]["imagePullSecrets"].isEmpty, !account["imagePullSecrets"].isEmpty {
       pod["spec"]["imagePullSecrets"] = account["imagePullSecrets"]
+    }
+    try checkSecrets(of: pod, account, isNew: true)
+  }
+
+  /// Checks a new pod that a policy or a webhook has changed, or the ephemeral containers of an existing pod.
+  func validate(_ pod: Value, namespace: String, isNew: Bool) async throws(StatusError) {
+    if isNew, pod["metadata"]["annotations"].has(Self.mirrorAnnotation) { return try admitMirror(pod) }
+    guard let name: String = pod["spec"]["serviceAccountName"].string, !name.isEmpty else {
+      throw refusal(pod, "no service account specified for pod \(namespace)/\(PodView(pod).name)")
+    }
+    try checkSecrets(of: pod, await account(name, namespace, of: pod), isNew: isNew)
+  }
+
+  /// Limits a pod to the Secrets that its account lists, if the account asks for that.
+  ///
+  /// As in Kubernetes, the limit doesn't cover projected volumes and the credentials of storage drivers.
+  private func checkSecrets(of pod: Value, _ account: Value, isNew: Bool) throws(StatusError) {
+    guard let text: String = account["metadata"]["annotations"]["kubernetes.io/enforce-mountable-secrets"].string,
+      ["1", "t", "T", "true", "True", "TRUE"].contains(text)
+    else { return }
+    let titles: [String: String] =
+      isNew
+      ? ["initContainers": "init container", "containers": "container"] : ["ephemeralContainers": "ephemeral container"]
+    for reference in PodReferences(pod["spec"]).all where reference.resource == .secrets {
+      let field: String?
+      var noun: String = "secret"
+      switch reference.origin {
+      case .volume(source: "secret") where isNew: field = "volume with secret.secretName"
+      case .imagePullSecrets(let index) where isNew:
+        field = "imagePullSecrets[\(index)].name"
+        noun = "imagePullSecret"
+      case .env(let list, let container, let variable):
+        field = titles[list].map { "\($0) \(container) with envVar \(variable) referencing secret.secretName" }
+      case .envFrom(let list, let container):
+        field = titles[list].map { "\($0) \(container) with envFrom referencing secret.secretName" }
+      default: field = nil
+      }
+      guard let field, !account[noun + "s"].elements.contains(where: { $0["name"] == Value(reference.name) }) else {
+        continue
+      }
+      throw refusal(
+        pod,
+        "\(field)=\(quoted(reference.name)) is not allowed because service account \(AnyObjectView(account).name) "
+          + "does not reference that \(noun)")
     }
   }
 

@@ -16,39 +16,28 @@ struct BindingHandler: Sendable {
   let environment: ServerEnvironment
 
   private static let resource = GroupResource(group: "", resource: "pods/binding")
+  private static let kind: GroupVersionKind = GroupVersionKind(group: "", version: "v1", kind: "Binding")
 
   /// Records a scheduler's decision by assigning a pod to a node. A pod can be bound only once.
   func bind(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try WriteOptions(call.request, kind: "CreateOptions")
     let answers = try Answers(call.request, now: environment.now, allowsForms: false)
-    let kind = GroupVersionKind(group: "", version: "v1", kind: "Binding")
     let version: KubernetesVersion = call.resource.version
-    var sent: Value = try RequestBody.value(of: call.request, kind: kind)
+    var sent: Value = try RequestBody.value(of: call.request, kind: Self.kind)
     plugins.addTopologyLabels(of: sent["target"]["name"].string, to: &sent, in: version)
-    let binding = try await dynamicAdmission.admit(sent, call, options)
+    let binding = try await dynamicAdmission.admit(sent, call, options) { (binding) throws(StatusError) in
+      try Self.validate(binding, call)
+    }
+    let target: ResourceCall = call.resource.isPod ? call : try podCall(for: binding, call)
     let labels: Value = version.has(.podTopologyLabelsAdmission) ? binding["metadata"]["labels"] : .null
-    if let name = binding["metadata"]["name"].string, name != call.info.name {
-      throw .badRequest("name in URL does not match name in Binding object")
-    }
     let node = binding["target"]["name"].string ?? ""
-    let targetKind = binding["target"]["kind"].string ?? "Node"
-    var errors: [FieldError] = []
-    if targetKind != "Node" && !targetKind.isEmpty {
-      errors.append(
-        .notSupported(FieldPath("target.kind"), .string(targetKind), ["Node", "<empty>"]))
-    }
-    if node.isEmpty { errors.append(.required(FieldPath("target.name"))) }
-    for label in labels.members {
-      let problems: [String] =
-        Names.qualifiedNameProblems(label.key) + Names.labelValueProblems(label.value.string ?? "?")
-      errors += problems.map { .invalid(FieldPath("metadata.labels"), Value(label.key), $0) }
-    }
-    if !errors.isEmpty { throw .invalid(kind, name: call.info.name, errors) }
+    let revision: Revision? = try binding.givenRevision()
     let uid = binding["metadata"]["uid"].string ?? ""
-    _ = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
+    _ = try await pipeline.retryOnConflict(target, options) { old async throws(StatusError) in
       if !uid.isEmpty && uid != old.uid {
-        throw .uidPrecondition(uid, failedBy: old, of: call.resource)
+        throw .uidPrecondition(uid, failedBy: old, of: target.resource)
       }
+      if let revision, revision != old.revision { throw .conflict(target.resource.groupResource, name: old.name) }
       var pod = old.value
       if !pod["metadata"]["deletionTimestamp"].isNull {
         throw .conflict(
@@ -76,25 +65,41 @@ struct BindingHandler: Sendable {
         &pod, type: "PodScheduled", status: "True", now: environment.now())
       guard
         case .done(let bound) = try await writer.put(
-          pod, of: call.resource, key: old.key, expected: old.revision, options)
+          pod, of: target.resource, key: old.key, expected: old.revision, options)
       else { return nil }
       return .stored(bound)
     }
     return answers.created()
   }
 
-  /// A Binding sent by itself, to `bindings`, names the pod in its metadata; otherwise it is the same.
-  func bindByName(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
-    let binding = try RequestBody.parse(call.request, kind: call.resource.kind).value
-    guard let name = binding["metadata"]["name"].string, !name.isEmpty else {
-      throw .invalid(call.resource.kind, name: "", [.required(FieldPath("metadata.name"))])
+  private static func validate(_ binding: Value, _ call: ResourceCall) throws(StatusError) {
+    let name: String = AnyObjectView(binding).name
+    if call.resource.isPod, name != call.info.name {
+      throw .badRequest("name in URL does not match name in Binding object")
     }
+    let targetKind = binding["target"]["kind"].string ?? "Node"
+    var errors: [FieldError] = name.isEmpty ? [.required(FieldPath("metadata.name"))] : []
+    if targetKind != "Node" && !targetKind.isEmpty {
+      errors.append(
+        .notSupported(FieldPath("target.kind"), .string(targetKind), ["Node", "<empty>"]))
+    }
+    if binding["target"]["name"].isEmpty { errors.append(.required(FieldPath("target.name"))) }
+    for label in binding["metadata"]["labels"].members where call.resource.version.has(.podTopologyLabelsAdmission) {
+      let problems: [String] =
+        Names.qualifiedNameProblems(label.key) + Names.labelValueProblems(label.value.string ?? "?")
+      errors += problems.map { .invalid(FieldPath("metadata.labels"), Value(label.key), $0) }
+    }
+    if !errors.isEmpty { throw .invalid(kind, name: name, errors) }
+  }
+
+  /// A Binding that is sent to `bindings` names the pod in its metadata.
+  private func podCall(for binding: Value, _ call: ResourceCall) throws(StatusError) -> ResourceCall {
     guard let pods = reader.scheme().resource(call.resource.groupVersion, "pods") else {
       throw .unknownPath
     }
     var info = call.info
-    (info.resource, info.name, info.subresource) = (pods.plural, name, "binding")
-    return try await bind(call.redirected(to: info, of: pods))
+    (info.resource, info.name, info.subresource) = (pods.plural, AnyObjectView(binding).name, "binding")
+    return call.redirected(to: info, of: pods)
   }
 
   private static func setCondition(

@@ -30,19 +30,23 @@ struct TokenRequestHandler: Sendable {
     }
     guard let account = try await reader.current(call) else { throw call.notFound }
     if let node = call.user.nodeName { try await restriction.check(request["spec"], by: node, call) }
-    request = try await dynamicAdmission.admit(request, call, options)
     request["spec"].setDefault("expirationSeconds", to: 3600)
-    if request["spec"]["audiences"].isEmpty {
-      request["spec"]["audiences"] = Value(tokens.audiences)
+    let now = environment.now()
+    request = try await dynamicAdmission.admit(request, call, options) { (request) throws(StatusError) in
+      // A webhook may have removed the lifetime.
+      request["spec"].setDefault("expirationSeconds", to: 3600)
+      if request["spec"]["audiences"].isEmpty { request["spec"]["audiences"] = Value(tokens.audiences) }
+      try validate(request, account)
+      request["metadata"]["name"] = Value(account.name)
+      request["metadata"].setDefault("uid", to: Value(account.uid))
+      request["metadata"]["creationTimestamp"] = Value(now)
     }
-    try validate(request, account)
     if let uid = request["metadata"]["uid"].string, uid != account.uid {
       throw .conflict(
         GroupResource(group: Self.tokenKind.group, resource: Self.tokenKind.kind), name: account.name,
         why: "the request names the UID \(uid), but the service account has \(account.uid)")
     }
     let seconds = request["spec"]["expirationSeconds"].integer ?? 3600
-    let now = environment.now()
     var claims = ServiceAccountTokens.Claims(
       namespace: call.namespace, account: account.name, accountUID: account.uid,
       audiences: request["spec"]["audiences"].strings, issued: now.secondsSinceEpoch,

@@ -109,8 +109,8 @@ extension ResourceCall {
     if !uid.isEmpty, uid != stored.uid { throw .uidPrecondition(uid, failedBy: stored, of: resource) }
   }
 
-  /// Checks that an object is the one that the URL names, and gives it that namespace, or none.
-  func checkIdentity(of object: inout Value) throws(StatusError) {
+  /// Checks that an object names no other namespace than the URL, and gives it the URL's namespace, or none.
+  func checkNamespace(of object: inout Value) throws(StatusError) {
     let namespace = object["metadata"]["namespace"].string ?? ""
     if resource.isNamespaced, !namespace.isEmpty, namespace != self.namespace {
       throw .badRequest("the namespace of the provided object does not match the namespace sent on the request")
@@ -118,8 +118,13 @@ extension ResourceCall {
     if namespace != self.namespace {
       object["metadata"]["namespace"] = resource.isNamespaced ? Value(self.namespace) : .null
     }
+  }
+
+  /// Checks that an object is the one that the URL names, and gives it that namespace, or none.
+  func checkIdentity(of object: inout Value) throws(StatusError) {
+    try checkNamespace(of: &object)
     let name = object["metadata"]["name"].string ?? ""
-    if name == info.name { return }
+    if name.hasSameBytes(as: info.name) { return }
     throw .badRequest(
       name.isEmpty
         ? "the name of the object (\(info.name) based on URL) was undeterminable: name must be provided"

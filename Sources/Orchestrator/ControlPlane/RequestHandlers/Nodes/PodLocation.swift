@@ -1,4 +1,3 @@
-import HTTPServer
 import KubeAPI
 
 /// Finds the kubelet and the container that a request for a pod's log or streams goes to.
@@ -20,13 +19,10 @@ enum PodLocation {
   }
 
   /// The container that a request names, or the only one besides init and ephemeral containers.
-  static func container(
-    of pod: Value, _ target: RequestTarget
-  ) throws(StatusError) -> String {
+  static func container(of pod: Value, named wanted: String) throws(StatusError) -> String {
     let name = pod["metadata"]["name"].string ?? ""
     let groups = ["containers", "initContainers", "ephemeralContainers"]
     let names = groups.map { pod["spec"][$0].elements.compactMap { $0["name"].string } }
-    let wanted = target.value(of: "container") ?? ""
     if !wanted.isEmpty {
       guard names.contains(where: { $0.contains(wanted) }) else {
         throw .badRequest("container \(wanted) is not valid for pod \(name)")

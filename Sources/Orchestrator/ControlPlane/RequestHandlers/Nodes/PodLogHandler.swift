@@ -12,12 +12,12 @@ struct PodLogHandler: Sendable {
   func get(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     guard let pod = try await reader.current(call) else { throw call.notFound }
     let query = try Self.logQuery(call.request.target, pod: pod.name)
-    let container = try PodLocation.container(of: pod.value, call.request.target)
+    let container = try PodLocation.container(of: pod.value, named: call.request.target.value(of: "container") ?? "")
     // A pod without a node has written nothing yet, which is no error.
     if PodView(pod.value).nodeName.isEmpty { return HTTPResponse(status: 204, fields: [:], body: .bytes([])) }
     let address = try PodLocation.nodeAddress(of: pod, reader, nodes)
     let socket = try LogSocket(call.request)
-    let uri = "/containerLogs/\(pod.namespace)/\(pod.name)/\(container)\(query)"
+    let uri: String = try URLPath("containerLogs", pod.namespace, pod.name, container).target() + query
     let answer: NodeAnswer
     do {
       answer = try await nodes.get(uri, from: address)

@@ -24,35 +24,9 @@ struct PodStreamHandler: Sendable {
         throw .forbidden(call.resource.groupResource, name: call.info.name, why: why)
       }
     }
+    let options: Value = try await dynamicAdmission.admitConnect(call)
     guard let pod = try await reader.current(call) else { throw call.notFound }
-    try await dynamicAdmission.admitConnect(call)
-    let target = call.request.target
-    var uri: String
-    switch call.info.subresource {
-    case "portforward":
-      uri = "/portForward/\(pod.namespace)/\(pod.name)"
-      // Only the protocols of client libraries name the ports here; kubectl names them as it needs them.
-      let ports = target.values(of: "ports")
-      if !ports.isEmpty { uri += "?port=\(PercentEncoding.encode(ports.joined(separator: ",")))" }
-    default:
-      let container = try PodLocation.container(of: pod.value, target)
-      uri = "/\(call.info.subresource)/\(pod.namespace)/\(pod.name)/\(container)"
-      var items: [String] = []
-      for (option, name) in [
-        ("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"),
-      ] where target.isTrue(option) {
-        items.append("\(name)=1")
-      }
-      guard items.contains(where: { $0 != "tty=1" }) else {
-        throw .badRequest("you must specify at least 1 of stdin, stdout, stderr")
-      }
-      if call.info.subresource == "exec" {
-        let command = target.values(of: "command")
-        if command.isEmpty { throw .badRequest("you must specify at least 1 command") }
-        items += command.map { "command=\(PercentEncoding.encode($0))" }
-      }
-      uri += "?" + items.joined(separator: "&")
-    }
+    let uri: String = try Self.nodeTarget(of: pod, subresource: call.info.subresource, options)
     let phase = pod.value["status"]["phase"].string ?? ""
     if phase == "Succeeded" || phase == "Failed" {
       throw .badRequest(
@@ -64,7 +38,7 @@ struct PodStreamHandler: Sendable {
     }
     let needsSPDY: Bool =
       address.isKubelet && !(address.hasWebSockets && call.resource.version.has(.extendWebSocketsToKubelet))
-    let translation = needsSPDY ? StreamTranslation(call.request, subresource: call.info.subresource) : nil
+    let translation = needsSPDY ? StreamTranslation(call.request, options, subresource: call.info.subresource) : nil
     let answer: NodeUpgradeAnswer
     do {
       answer = try await nodes.upgrade(call.request, fields: translation?.fields, uri: uri, to: address)
@@ -82,5 +56,30 @@ struct PodStreamHandler: Sendable {
       }
     case .upgraded(_, let node): return translation?.response(from: node) ?? answer.response
     }
+  }
+
+  /// The path and query by which the pod's node is asked for the admitted ``ConnectOptions``.
+  private static func nodeTarget(of pod: StoredObject, subresource: String, _ options: Value) throws(StatusError)
+    -> String
+  {
+    if subresource == "portforward" {
+      // Only the protocols of client libraries name the ports here; kubectl names them as it needs them.
+      let ports: String = options["ports"].elements.compactMap(\.integer).map { String($0) }.joined(separator: ",")
+      return try URLPath("portForward", pod.namespace, pod.name).target(ports.isEmpty ? [] : [("port", ports)])
+    }
+    let container: String = try PodLocation.container(of: pod.value, named: options["container"].string ?? "")
+    var query: [(String, String)] = []
+    for (option, name) in [("stdin", "input"), ("stdout", "output"), ("stderr", "error")] where options[option] == true
+    {
+      query.append((name, "1"))
+    }
+    if query.isEmpty { throw .badRequest("you must specify at least 1 of stdin, stdout, stderr") }
+    if options["tty"] == true { query.append(("tty", "1")) }
+    if subresource == "exec" {
+      let command: [String] = options["command"].strings
+      if command.isEmpty { throw .badRequest("you must specify at least 1 command") }
+      query += command.map { ("command", $0) }
+    }
+    return try URLPath(subresource, pod.namespace, pod.name, container).target(query)
   }
 }

@@ -1,4 +1,5 @@
 import HTTPServer
+import KubeAPI
 import KubeClient
 import SPDY
 
@@ -18,16 +19,15 @@ struct StreamTranslation: Sendable {
   private let channels: [UInt8]
 
   /// - Returns: nil for a request that a kubelet understands as it is.
-  init?(_ request: HTTPRequest, subresource: String) {
+  init?(_ request: HTTPRequest, _ options: Value, subresource: String) {
     let isTunnel = subresource == "portforward"
     guard let handshake = try? WebSocketHandshake(request),
       handshake.offers.contains(isTunnel ? Self.tunnel : Self.command)
     else { return nil }
     self.handshake = handshake
-    let target = request.target
-    let hasTerminal = target.isTrue("tty")
+    let hasTerminal = options["tty"] == true
     let isWanted = [
-      target.isTrue("stdin"), target.isTrue("stdout"), target.isTrue("stderr") && !hasTerminal, true, hasTerminal,
+      options["stdin"] == true, options["stdout"] == true, options["stderr"] == true && !hasTerminal, true, hasTerminal,
     ]
     channels = isTunnel ? [] : isWanted.indices.filter { isWanted[$0] }.map { UInt8($0) }
   }

@@ -32,8 +32,8 @@ import Logging
 ///
 /// # What is left out
 ///
-/// A policy's own `auditAnnotations`. What the action `Audit` tells goes to the server's log, and the first such failure
-/// of a request to the audit log. Source: Kubernetes, "Validating Admission Policy".
+/// The action `Audit` writes every failure to the server's log, but only a request's first one to the audit log.
+/// Source: Kubernetes, "Validating Admission Policy".
 final class AdmissionPolicies: Sendable {
   private let bound: CacheReading<[BoundPolicy<AdmissionPolicy>]>
   private let context: PolicyContext
@@ -52,10 +52,7 @@ final class AdmissionPolicies: Sendable {
   func validate(
     _ resource: ResourceDefinition, _ warnings: Warnings?, _ request: () -> AdmissionRequest
   ) async throws(StatusError) {
-    guard resource.kind.group != ResourceDefinition.webhookGroup,
-      let bound = try await bound.settled(),
-      !bound.isEmpty
-    else { return }
+    guard !resource.isExemptFromPolicies, let bound = try await bound.settled(), !bound.isEmpty else { return }
     let request = request()
     let (versions, find) = (context.scheme().versions(of: resource), context.find)
     var refusal: StatusError?
@@ -65,21 +62,26 @@ final class AdmissionPolicies: Sendable {
       }
       var facts = try await context.converter.converted(request, to: version).facts(in: version, context.authorizer)
       facts.namespace = try await request.namespaceObject(find) ?? .null
+      var annotations: Value = [:]
       for binding in one.bindings {
         guard try await binding.filter.version(for: request, of: versions, find) != nil else {
           continue
         }
         // The others are judged, too, as they may warn.
-        let denial = try await judge(facts, request, by: one.policy, binding, warnings)
+        let denial = try await judge(facts, request, by: one.policy, binding, warnings, &annotations)
         refusal = refusal ?? denial
+      }
+      for member in annotations.members {
+        RequestAudit.current?.annotate("\(one.policy.name)/\(member.key)", member.value.strings.joined(separator: ", "))
       }
     }
     if let refusal { throw refusal }
   }
 
+  /// - Parameter annotations: collects the distinct values of each audit annotation.
   private func judge(
     _ facts: AdmissionFacts, _ request: AdmissionRequest, by policy: AdmissionPolicy,
-    _ binding: PolicyBinding, _ warnings: Warnings?
+    _ binding: PolicyBinding, _ warnings: Warnings?, _ annotations: inout Value
   ) async throws(StatusError) -> StatusError? {
     let parameters: [Value]
     switch try await context.parameters.find(policy.parameterKind, binding, request) {
@@ -96,8 +98,9 @@ final class AdmissionPolicies: Sendable {
       var facts = facts
       facts.parameters = value
       facts = await request.answering(facts, by: context.authorizer) { _ = policy.judge($0) }
-      for denial in policy.judge(facts) {
-        let subject = "ValidatingAdmissionPolicy '\(policy.name)' with binding '\(binding.name)'"
+      let verdict: AdmissionPolicy.Verdict = policy.verdict(on: facts)
+      var subject: String { "ValidatingAdmissionPolicy '\(policy.name)' with binding '\(binding.name)'" }
+      for denial in verdict.denials {
         if binding.warns {
           warnings?.add(["Validation failed for \(subject): \(denial.message)"])
         }
@@ -120,6 +123,10 @@ final class AdmissionPolicies: Sendable {
           refusal = request.refusal("\(subject) denied request: \(denial.message)", denial.reason)
         }
       }
+      for (key, text) in verdict.annotations where !annotations[key].strings.contains(text) {
+        annotations[key].append(Value(text))
+      }
+      refusal = refusal ?? verdict.annotationFailure.map { request.refusal("\(subject) denied request: \($0)") }
     }
     return refusal
   }

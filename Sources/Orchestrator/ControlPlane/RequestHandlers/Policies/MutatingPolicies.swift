@@ -55,8 +55,7 @@ final class MutatingPolicies: Sendable {
   /// - Throws: 403 if a policy fails and its failures aren't ignored; 500 if a policy's result is not an object of the
   ///   kind.
   func mutate(_ resource: ResourceDefinition, _ request: () -> AdmissionRequest) async throws(StatusError) -> Round? {
-    guard resource.kind.group != ResourceDefinition.webhookGroup, let bound = try await bound.settled(), !bound.isEmpty
-    else { return nil }
+    guard !resource.isExemptFromPolicies, let bound = try await bound.settled(), !bound.isEmpty else { return nil }
     let request = request()
     guard request.operation == .create || request.operation == .update else { return nil }
     var denials: [Denial] = []

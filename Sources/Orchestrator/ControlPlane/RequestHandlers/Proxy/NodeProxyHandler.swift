@@ -11,19 +11,17 @@ struct NodeProxyHandler: Sendable {
 
   /// `nodes/NAME/proxy/…`: what a node's own port answers. Clients may name that port: `nodes/NAME:10250/proxy/…`.
   func connect(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let options: Value = try await dynamicAdmission.admitConnect(call)
     guard let wanted = ProxyTarget(call.info.name), let node = reader.node(named: wanted.name) else {
       throw call.notFound
     }
-    try await dynamicAdmission.admitConnect(call)
     guard let address = nodes.address(of: node) else {
       throw .serviceUnavailable("node \(wanted.name) has not reported its address and port")
     }
     guard wanted.port.isEmpty || wanted.port == "\(address.port)" else {
       throw .badRequest("port \(quoted(wanted.port)) of node \(wanted.name) is not the node agent's")
     }
-    let exchange = ProxyExchange(
-      call.request, to: ServiceEndpoints.Address(host: address.host, port: address.port),
-      behind: call.request.target.segments.count - call.info.rest.count)
+    let exchange = ProxyExchange(call, options, to: ServiceEndpoints.Address(host: address.host, port: address.port))
     do {
       if exchange.isUpgrade { return try await nodes.upgrade(exchange.upgrade, to: address).response }
       let outgoing = exchange.outgoing

@@ -12,7 +12,7 @@ struct ProxyExchange: Sendable {
   /// The path of this server below which the pod's own paths are.
   let prefix: String
   /// The pod's path, as the client wrote it; empty where that ends with `proxy`.
-  let path: String
+  private(set) var path: String
 
   /// - Parameter segments: how many segments of the path are this server's.
   init(_ request: HTTPRequest, to address: ServiceEndpoints.Address, behind segments: Int) {
@@ -24,6 +24,14 @@ struct ProxyExchange: Sendable {
     for _ in 0..<segments { rest = rest.drop { $0 == slash }.drop { $0 != slash } }
     prefix = Self.escaped(whole[..<rest.startIndex])
     path = Self.escaped(rest)
+  }
+
+  /// - Parameter options: the admitted ``ConnectOptions``, whose path a webhook may have changed.
+  init(_ call: ResourceCall, _ options: Value, to address: ServiceEndpoints.Address) {
+    self.init(call.request, to: address, behind: call.request.target.segments.count - call.info.rest.count)
+    let admitted: String = options["path"].string ?? ""
+    if admitted == ConnectOptions.proxyPath(of: call) { return }
+    path = (admitted.utf8.first == UInt8(ascii: "/") ? "" : "/") + PercentEncoding.encode(admitted, keeping: "/")
   }
 
   /// Escapes what would end a request's line, or a field.
@@ -98,7 +106,8 @@ struct ProxyExchange: Sendable {
     }
     headers.append(("x-forwarded-uri", prefix + path))
     var outgoing = OutgoingRequest(
-      method: request.method, target: (path.isEmpty ? "/" : path) + query, headers: headers,
+      method: request.method, target: PercentEncoding.encodeForbidden(in: (path.isEmpty ? "/" : path) + query),
+      headers: headers,
       body: request.body)
     if let body = request.stream {
       if let length = request.fields["Content-Length"] { outgoing.headers.append(("content-length", length)) }

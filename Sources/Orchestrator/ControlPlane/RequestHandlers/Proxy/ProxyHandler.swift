@@ -21,6 +21,7 @@ struct ProxyHandler: Sendable {
   let environment: ServerEnvironment
 
   func connect(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
+    let options: Value = try await dynamicAdmission.admitConnect(call)
     guard let target = ProxyTarget(call.info.name) else {
       throw .badRequest("invalid \(call.resource.singular) request \(quoted(call.info.name))")
     }
@@ -28,12 +29,10 @@ struct ProxyHandler: Sendable {
     info.name = target.name
     let named = call.redirected(to: info, of: call.resource)
     guard let object = try await reader.current(named) else { throw named.notFound }
-    try await dynamicAdmission.admitConnect(call)
     let address =
       call.resource.isPod
       ? try target.address(ofPod: object.value) : try podAddress(of: object, target)
-    let exchange = ProxyExchange(
-      call.request, to: address, behind: call.request.target.segments.count - call.info.rest.count)
+    let exchange = ProxyExchange(call, options, to: address)
     do {
       if exchange.isUpgrade { return try await upgrade(exchange, isSecure: target.isSecure) }
       if let redirection = exchange.redirection { return redirection }

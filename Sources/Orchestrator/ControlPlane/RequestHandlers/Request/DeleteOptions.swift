@@ -18,8 +18,12 @@ package struct DeleteOptions: Sendable {
   package var revision: Revision?
   /// Whether the body asks for a dry run. kubectl sends the option in the body, not in the query.
   var isDryRun = false
+  /// The deprecated `orphanDependents`, from which `propagation` follows.
+  private(set) var orphansDependents: Bool?
+  /// Whether the request is a deletecollection.
+  private(set) var isOfCollection: Bool = false
   /// Whether the client sent `orphanDependents=false`. Only such a client gets 202 if the object still exists.
-  private(set) var expectsToWait = false
+  var expectsToWait: Bool { orphansDependents == false }
   /// Set for an eviction that used no disruption budget. The deletion fails with ``turnedReady`` if the pod has become
   /// ready since.
   var sparesReadyPod: Bool = false
@@ -34,6 +38,7 @@ package struct DeleteOptions: Sendable {
   init(_ request: HTTPRequest, isCollection: Bool = false) throws(StatusError) {
     if !request.body.isEmpty {
       try self.init(sent: RequestBody.value(of: request, kind: Self.kind))
+      isOfCollection = isCollection
       return
     }
     var value: Value = [:]
@@ -45,6 +50,7 @@ package struct DeleteOptions: Sendable {
       value["preconditions"][name] = Value(target.value(of: name))
     }
     try self.init(decoded: value)
+    isOfCollection = isCollection
   }
 
   /// Decodes the options in a body or in an Eviction. A value of the wrong type is refused, since ignoring an option
@@ -91,7 +97,7 @@ package struct DeleteOptions: Sendable {
     } else if let orphan {
       propagation = orphan ? .orphan : .background
     }
-    expectsToWait = orphan == false
+    orphansDependents = orphan
     if let seconds = gracePeriodSeconds, seconds < 0 {
       // A negative grace period is treated as the shortest one, 1 second. Source: Kubernetes' validation.
       gracePeriodSeconds = 1

@@ -14,6 +14,7 @@ import KubeSchema
 package final class ResourceRouter: Sendable {
   private let reader: ObjectReader
   private let nodeRestriction: NodeRestriction
+  private let dynamicAdmission: DynamicAdmission
   private let reviews: Reviews
   private let reads: ReadHandler
   private let watches: WatchHandler
@@ -36,7 +37,7 @@ package final class ResourceRouter: Sendable {
     nodes: NodeConnector, environment: ServerEnvironment
   ) {
     let (reader, lister, pipeline, deleter) = (registry.reader, registry.lister, registry.pipeline, registry.deleter)
-    let dynamicAdmission = registry.admission.dynamicAdmission
+    dynamicAdmission = registry.admission.dynamicAdmission
     self.reader = reader
     self.reviews = reviews
     nodeRestriction = registry.admission.nodeRestriction
@@ -99,10 +100,14 @@ package final class ResourceRouter: Sendable {
     if info.group == ResourceDefinition.metricsGroup {
       return try await metrics.read(call)
     }
-    if resource.kind.kind == "Binding" { return try await bindings.bindByName(call) }
-    if resource.kind.kind == "ComponentStatus" { return try await componentStatuses.read(call) }
     if info.selectsIngressCertificates { return try await ingressCertificates.read(call) }
-    if !resource.isStored { return try await reviews.answer(call) }
+    if !resource.isStored {
+      switch resource.kind.kind {
+      case "Binding": return try await bindings.bind(call)
+      case "ComponentStatus": return try await componentStatuses.read(call)
+      default: return try await reviews.answer(call, admittedBy: dynamicAdmission)
+      }
+    }
     switch info.verb {
     case "get": return try await reads.get(call)
     case "list": return try await reads.list(call)

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import KubeSchema
 
 /// What a client asks for, as webhooks are told of it: a write, or a connection to something.
@@ -28,6 +29,8 @@ struct AdmissionRequest: Sendable {
   var options: Value = .null
   var isDryRun = false
   var user: UserInfo
+  /// A deletecollection names no object, so `request.name` is absent. Rules with `resourceNames` still match `name`.
+  var isOfCollection: Bool = false
 
   var isOfNamespace: Bool { resource.groupResource == Self.namespaces }
 
@@ -61,7 +64,7 @@ struct AdmissionRequest: Sendable {
     _ patch: Value, by webhook: String, in version: ResourceDefinition
   ) throws(StatusError) -> Bool {
     if patch == [] { return false }
-    guard operation == .create || operation == .update else {
+    guard operation != .delete else {
       throw .internalError(
         "admission webhook \(quoted(webhook)) attempted to modify the object, which is not supported for this "
           + "operation")
@@ -72,7 +75,10 @@ struct AdmissionRequest: Sendable {
     } catch {
       throw .internalError(error.message)
     }
-    return try replaceObject(by: changed, in: version)
+    guard operation == .connect else { return try replaceObject(by: changed, in: version) }
+    // The options of a connection have neither a schema nor defaults.
+    defer { object = changed }
+    return changed != object
   }
 
   /// Takes what a webhook or a policy made of the object: drops what the kind doesn't know, and fills in defaults.
@@ -117,7 +123,7 @@ struct AdmissionRequest: Sendable {
       "options": options,
     ]
     for (field, text) in [
-      ("subResource", subresource), ("requestSubResource", subresource), ("name", name),
+      ("subResource", subresource), ("requestSubResource", subresource), ("name", isOfCollection ? "" : name),
       ("namespace", namespace),
     ] where !text.isEmpty {
       request[field] = Value(text)
@@ -183,6 +189,16 @@ struct AdmissionRequest: Sendable {
       "group": Value(resource.kind.group), "version": Value(resource.kind.version),
       "resource": Value(resource.plural),
     ]
+  }
+}
+
+extension ResourceDefinition {
+  /// Whether the resource is a TokenReview, an access review or the like.
+  var isReview: Bool { !isStored && (kind.group == "authentication.k8s.io" || kind.group == "authorization.k8s.io") }
+
+  /// A broken policy must block neither its own removal nor the reviews by which other servers check their clients.
+  var isExemptFromPolicies: Bool {
+    isReview || kind.group == Self.webhookGroup && !plural.hasSuffix("webhookconfigurations")
   }
 }
 

@@ -36,9 +36,6 @@ import Logging
 /// container. The server gives that container the service account's volume, too, and asks `a` again if its policy is
 /// `IfNeeded`, as there is a container now that it hasn't seen. Then the pod is validated, whoever put what into it.
 ///
-/// # What is left out
-///
-/// Questions to the server, such as access reviews, are no writes here, and nobody is asked about them.
 /// Source: Kubernetes, "Dynamic Admission Control".
 final class AdmissionWebhooks: Sendable {
   /// The webhooks of a phase in the order in which they are asked.
@@ -108,6 +105,7 @@ final class AdmissionWebhooks: Sendable {
       return nil
     }
     if webhook.conditions.isEmpty { return version }
+    let request = try await converter.converted(request, to: version)
     do throws(MatchConditions.Failure) {
       let facts = await request.answering(request.facts(in: version, authorizer), by: authorizer) {
         _ = try? webhook.conditions.match($0)
@@ -147,9 +145,9 @@ final class AdmissionWebhooks: Sendable {
     let changed = request.object
     try await complete(&request.object)
     if request.object != changed { repetition.noteChange() }
-    for webhook in repetition.due {
+    while let webhook = repetition.takeDue() {
       guard let version = try await version(webhook, request, versions) else { continue }
-      _ = try await change(&request, by: webhook, version, warnings)
+      if try await change(&request, by: webhook, version, warnings) { repetition.noteChange() }
     }
     return request.object
   }

@@ -17,4 +17,7 @@ struct Reinvocation {
     due += waiting
     waiting = []
   }
+
+  /// The next webhook of the second round. A change in that round makes the remaining webhooks due as well.
+  mutating func takeDue() -> AdmissionWebhook? { due.isEmpty ? nil : due.removeFirst() }
 }

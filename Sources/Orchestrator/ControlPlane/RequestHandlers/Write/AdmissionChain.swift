@@ -60,7 +60,7 @@ package final class AdmissionChain: Sendable {
       case .managedFields:
         await Self.updateManagedFields(write, &state)
       case .mutatingPlugins where !write.isCreate:
-        plugins.mutateUpdate(&state.object, from: state.old, of: write.resource)
+        plugins.mutateUpdate(&state.object, from: state.old, of: write.resource, subresource: write.subresource)
       case .mutatingPlugins:
         try await plugins.mutate(
           &state.object, of: write.resource, namespace: write.namespace, random: environment.random)
@@ -113,6 +113,9 @@ package final class AdmissionChain: Sendable {
         try await escalation.check(state.object, from: state.old, write, by: author)
       case .limitRanger:
         try plugins.admitAmounts(state.object, from: state.old, of: write.resource, namespace: write.namespace)
+      case .serviceAccount:
+        try await plugins.validateServiceAccount(
+          of: state.object, write.resource, namespace: write.namespace, isNew: false)
       case .priority:
         try plugins.admitPriorityClass(state.object, isNew: write.isCreate, of: write.resource)
       case .podSecurity:

@@ -21,6 +21,8 @@ package struct WriteOptions: Sendable {
   /// Server-side apply takes what others own; nil where the client says nothing.
   var force: Bool?
   var fieldValidation = FieldValidation.warn
+  /// Whether the client sent `fieldValidation`.
+  private(set) var namesValidation: Bool = false
   /// Who writes, where others have a say in it: what that one may, and what webhooks make of it. Nil for the server
   /// itself.
   var author: UserInfo?
@@ -51,6 +53,7 @@ package struct WriteOptions: Sendable {
     if let text = request.target.value(of: "fieldValidation"), !text.isEmpty {
       if let parsed = FieldValidation(rawValue: text) {
         fieldValidation = parsed
+        namesValidation = true
       } else {
         errors.append(
           .notSupported(

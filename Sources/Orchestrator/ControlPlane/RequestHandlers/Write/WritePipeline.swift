@@ -259,9 +259,10 @@ package final class WritePipeline: Sendable {
   }
 
   /// Whether the server reads such objects from its cache to handle other requests: definitions, webhook
-  /// configurations, policies, ServiceCIDRs and quotas. The client's next request must find the new object there.
+  /// configurations, policies, ServiceCIDRs, quotas and limit ranges. The client's next request must find the new object
+  /// there.
   private static func configuresServer(_ resource: ResourceDefinition) -> Bool {
     resource.kind.group == "apiextensions.k8s.io" || resource.kind.group == ResourceDefinition.webhookGroup
-      || resource.plural == "servicecidrs" || resource.plural == "resourcequotas"
+      || resource.plural == "servicecidrs" || resource.plural == "resourcequotas" || resource.plural == "limitranges"
   }
 }

@@ -43,6 +43,8 @@ enum WriteStep: CaseIterable {
   case escalationCheck
   /// LimitRanger and PersistentVolumeClaimResize.
   case limitRanger
+  /// ServiceAccount, for ephemeral containers. A new pod is checked with its mutation.
+  case serviceAccount
   case priority
   case podSecurity
   case warnings
@@ -57,7 +59,8 @@ enum WriteStep: CaseIterable {
     switch self {
     case .defaulting, .ownerReferenceDeduplication, .prepare, .validation, .podSecurity, .warnings: true
     case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
-    case .mutatingPlugins: write.isCreate || write.subresource.isEmpty
+    case .mutatingPlugins: write.subresource.isEmpty || write.subresource == "resize"
+    case .serviceAccount: write.subresource == "ephemeralcontainers"
     case .nodeRestriction, .mutatingWebhooks, .certificateSigner, .escalationCheck, .policiesAndWebhooks:
       write.options.author != nil
     case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)

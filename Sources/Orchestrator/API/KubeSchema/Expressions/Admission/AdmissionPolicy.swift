@@ -14,6 +14,18 @@ public struct AdmissionPolicy: Sendable {
     public let reason: String
   }
 
+  /// The result of one evaluation.
+  package struct Verdict: Sendable {
+    package var denials: [Denial] = []
+    /// The `auditAnnotations` that have a value.
+    package var annotations: [(key: String, text: String)] = []
+    /// Why an annotation's expression failed. That refuses the request, whatever the binding's actions are.
+    package var annotationFailure: String?
+  }
+
+  /// The length at which an audit annotation is cut off. Source: Kubernetes.
+  private static let annotationBytes: Int = 10 * 1_024
+
   package struct Validation: Sendable {
     package let source: Value
     package let expression: AdmissionExpression
@@ -29,6 +41,7 @@ public struct AdmissionPolicy: Sendable {
   package let variables: [(name: String, expression: AdmissionExpression)]
   package let validations: [Validation]
   package let annotations: [AdmissionExpression]
+  private let annotationKeys: [String]
   private let conditions: MatchConditions
   private let variablesByName: [String: AdmissionExpression]
 
@@ -50,6 +63,7 @@ public struct AdmissionPolicy: Sendable {
           AdmissionExpression($0, in: environment.messages, gives: [.string])
         })
     }
+    annotationKeys = spec["auditAnnotations"].elements.map { $0["key"].string ?? "" }
     annotations = spec["auditAnnotations"].elements.map {
       AdmissionExpression(
         ($0["valueExpression"].string ?? "").trimmed, in: environment.full, gives: [.string, .null])
@@ -59,11 +73,13 @@ public struct AdmissionPolicy: Sendable {
   // MARK: Judging
 
   /// What is wrong with a request; nothing where it may be.
-  public func judge(_ facts: AdmissionFacts) -> [Denial] {
+  public func judge(_ facts: AdmissionFacts) -> [Denial] { verdict(on: facts).denials }
+
+  package func verdict(on facts: AdmissionFacts) -> Verdict {
     do throws(MatchConditions.Failure) {
-      guard try conditions.match(facts) else { return [] }
+      guard try conditions.match(facts) else { return Verdict() }
     } catch {
-      return failure(error.message)
+      return Verdict(denials: failure(error.message))
     }
     let budget = AdmissionExpression.Budget.policy
     let variables = PolicyVariables(variablesByName, facts.values, budget: budget)
@@ -90,10 +106,22 @@ public struct AdmissionPolicy: Sendable {
             reason: validation.source["reason"].string ?? ""))
       } catch {
         denials += failure(error.message)
+        if error.isFinal { return Verdict(denials: denials) }
+      }
+    }
+    var verdict: Verdict = Verdict(denials: denials)
+    // The annotations have a budget of their own.
+    left = budget
+    for (key, expression) in zip(annotationKeys, annotations) {
+      do throws(AdmissionExpression.Failure) {
+        guard let text: String = try evaluate(expression).string?.trimmed, !text.isEmpty else { continue }
+        verdict.annotations.append((key, String(decoding: text.utf8.prefix(Self.annotationBytes), as: UTF8.self)))
+      } catch {
+        verdict.annotationFailure = verdict.annotationFailure ?? failure(error.message).first?.message
         if error.isFinal { break }
       }
     }
-    return denials
+    return verdict
   }
 
   private func failure(_ message: String) -> [Denial] {
