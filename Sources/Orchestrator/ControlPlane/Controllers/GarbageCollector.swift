@@ -13,6 +13,9 @@ import Primitives
 /// dependents; one with `orphan` has the references to it removed instead. An owner counts as gone only
 /// after the API server itself has said so, and a dependent goes only in the version that was judged: a
 /// cache that lags would cost living objects. For the same reason no cache alone says that all dependents are orphaned.
+///
+/// Users can write any reference. One that can't be looked up keeps its object. Objects that name an owner which was
+/// never seen have a queue of their own, so that their look-ups, however many or slow, delay no cascading deletion.
 /// Source: Kubernetes, "Garbage Collection".
 struct GarbageCollector: Sendable {
   /// Which object, of which type.
@@ -28,6 +31,7 @@ struct GarbageCollector: Sendable {
   private let client: APIClient
   private let kinds: WatchedKinds
   private let reconciler: Reconciler<Reference>
+  private let unseenOwners: Reconciler<Reference>
 
   init(_ context: ControllerContext) {
     // What has dependents or is one; each kind that the API server stores, Events apart.
@@ -112,7 +116,12 @@ struct GarbageCollector: Sendable {
     }
     let events = EventRecorder(
       client: context.client, component: "garbage-collector-controller", log: context.log)
+    let lookups: WorkQueue<Reference> = WorkQueue()
     reconciler = Reconciler(name: "garbage", queue: queue, workers: 4, log: context.log) { item in
+      if Self.hasUnseenOwner(item, kinds.informers, departed) { return lookups.add(item) }
+      try await Self.reconcile(item, kinds, departed, queue, context, events)
+    }
+    unseenOwners = Reconciler(name: "garbage-unseen-owners", queue: lookups, workers: 4, log: context.log) { item in
       try await Self.reconcile(item, kinds, departed, queue, context, events)
     }
   }
@@ -145,7 +154,19 @@ struct GarbageCollector: Sendable {
     for informer in kinds.builtIn where !informer.isSynced {
       if await client.serves(informer.type) { await informer.waitUntilSynced() }
     }
+    async let lookups: Void = unseenOwners.run()
     await reconciler.run()
+    await lookups
+  }
+
+  /// Whether an object names an owner that no cache holds, and whose deletion wasn't seen either.
+  private static func hasUnseenOwner(_ item: Reference, _ informers: [Informer], _ departed: DepartedOwners) -> Bool {
+    guard let view = informers.first(where: { $0.type == item.type })?.get(item.key).map(AnyObjectView.init),
+      !view.isBeingDeleted
+    else { return false }
+    return view.ownerReferences.contains {
+      departed.resourceType(of: $0.uid) == nil && cached($0, of: view, informers) == nil
+    }
   }
 
   private static func reconcile(
@@ -224,11 +245,28 @@ struct GarbageCollector: Sendable {
   private static func isKnown(
     _ owner: OwnerReference, of dependent: AnyObjectView, _ informers: [Informer]
   ) -> Bool {
+    cached(owner, of: dependent, informers).map { !waitsForDependents($0) } ?? false
+  }
+
+  private static func cached(
+    _ owner: OwnerReference, of dependent: AnyObjectView, _ informers: [Informer]
+  ) -> AnyObjectView? {
     guard let informer = cache(of: owner, informers),
       let found = informer.get(namespace: informer.type.isNamespaced ? dependent.namespace : "", name: owner.name)
         .map(AnyObjectView.init)
-    else { return false }
-    return found.uid == owner.uid && !waitsForDependents(found)
+    else { return nil }
+    return found.uid == owner.uid ? found : nil
+  }
+
+  /// Whether the owner's kind has the version that the reference names. If not, the reference may mean another kind:
+  /// `serving.knative.dev` without a version reads as a version of the core group, which also has a `Service`.
+  private static func hasVersion(of owner: OwnerReference, _ type: ResourceType, _ context: ControllerContext) -> Bool {
+    guard let named: GroupVersion = GroupVersion(apiVersion: owner.apiVersion) else { return false }
+    let kind: GroupVersionKind = GroupVersionKind(named, owner.kind)
+    if kind == type.kind || Scheme.builtIn.resources.contains(where: { $0.kind == kind }) { return true }
+    let definition: Value? = context.informer(.customResourceDefinitions)
+      .get(namespace: "", name: "\(type.plural).\(named.group)")
+    return CustomResourceDefinitionView(definition ?? .null).versions.contains { $0["name"].string == named.version }
   }
 
   private enum OwnerState { case exists, waitsForDependents, gone }
@@ -243,9 +281,12 @@ struct GarbageCollector: Sendable {
     let namespace = type.isNamespaced ? dependent.namespace : ""
     // References without a uid, or from outside all namespaces into one, name nothing that could be looked up.
     if owner.uid.isEmpty || type.isNamespaced && namespace.isEmpty { return .exists }
-    let identity = [owner.apiVersion, owner.kind, namespace, owner.name, owner.uid]
+    // The same goes for a name such as `..`. The path is escaped, so it also tells Unicode's equivalent names apart.
+    guard let path: String = try? type.url(namespace: namespace, name: owner.name).target() else { return .exists }
+    let identity: [String] = [path, owner.uid]
     var found = informer?.get(namespace: namespace, name: owner.name)
     if found.map({ AnyObjectView($0).uid != owner.uid }) ?? true {
+      guard departed.resourceType(of: owner.uid) == type || hasVersion(of: owner, type, context) else { return .exists }
       if departed.isAbsent(identity) { return .gone }
       do {
         found = try await context.client.get(
@@ -297,6 +338,8 @@ struct GarbageCollector: Sendable {
     var isFree = true
     for informer in informers {
       for dependent in informer.list(index: byOwner, owner.uid).map(AnyObjectView.init) {
+        // An object of another namespace is no dependent, whatever it claims.
+        guard owner.namespace.isEmpty || owner.namespace == dependent.namespace else { continue }
         if dependent.ownerReferences.contains(where: { $0.uid == owner.uid && $0.blocksDeletion }) {
           isFree = false
         }

@@ -12,7 +12,7 @@ struct DesiredState {
   var difference: (object: AnyObjectView, text: String)? {
     // Causes come before their effects.
     let first: [String] = ["Node", "Pod", "ReplicaSet"]
-    for kind in first + state.objects.keys.filter({ !first.contains($0) && !$0.contains("Role") }).sorted(by: >) {
+    for kind in first + state.objects.keys.filter({ !first.contains($0) && $0 != "ClusterRole" }).sorted(by: >) {
       for object in state.all(kind) {
         if let text = difference(of: object, kind) { return (object, text) }
       }
@@ -29,6 +29,7 @@ struct DesiredState {
       let isHeld: Bool = kind == "PersistentVolumeClaim" && !users(of: object).isEmpty
       return isHeld ? nil : "is still being deleted"
     }
+    if OddOwners.mustStay(object) { return nil }
     if object.ownerReferences.contains(where: { state.find(uid: $0.uid) == nil }) { return "has outlived its owner" }
     let (spec, status) = (object.spec, object.status)
     switch kind {

@@ -18,6 +18,7 @@ struct OwnerChecker {
       story.check(!object.ownerReferences.isEmpty, .owners, object, "was collected, and has no owner")
       let isOwned: Bool = object.ownerReferences.contains { state.find(uid: $0.uid)?.isBeingDeleted == false }
       story.check(!isOwned, .owners, object, "was collected while its owner lives")
+      story.check(!OddOwners.mustStay(object), .owners, object, "was collected, and its owner can't be looked up")
     }
     let orphans: Bool = object.finalizers.contains("orphan") && isNamespaceAlive && write.program == .controllers
     guard write.isRemoval, write.kind == "Namespace" || orphans else { return }

@@ -7,7 +7,7 @@ import SimulatedMachines
 struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
-    case largePod, claim, owners, journal, namespace, devices, restartRules, placement, replace
+    case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
 
     /// The activities of a run that names none. `replace` only repeats one step of `deployment`, to reach its races.
     static let usual: [Activity] = allCases.filter { $0 != .replace }
@@ -69,6 +69,7 @@ struct User {
       guard state.all("Node").contains(where: { $0.status.has("declaredFeatures") }) else { return }
       try await manage(.deployments, RestartRules.deployment)
     case .owners: try await buildFamily()
+    case .oddOwners: try await nameOddOwner()
     case .journal: await writeJournal()
     case .namespace:
       try await toggle(.namespaces, Manifest.object(Manifest.namespaces[1]))

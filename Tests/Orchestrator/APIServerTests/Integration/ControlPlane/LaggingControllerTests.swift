@@ -66,6 +66,37 @@ struct LaggingControllerTests {
     }
   }
 
+  @Test("collects whatever an object is called, and keeps what names an owner that can't be looked up")
+  func oddOwners() async throws {
+    try await withContext { context, api in
+      let roles = ResourceType(
+        GroupVersionKind(group: "rbac.authorization.k8s.io", version: "v1", kind: "Role"), plural: "roles",
+        isNamespaced: true)
+      func add(_ name: String, owner: String, version: Value = "v1", uid: Value = "1") async throws {
+        let reference: Value = [
+          "apiVersion": version, "kind": "ConfigMap", "name": Value(owner), "uid": uid, "blockOwnerDeletion": true,
+        ]
+        try await api.create(
+          roles, namespace: "default", ["metadata": ["name": Value(name), "ownerReferences": [reference]]])
+      }
+      let foreign = try await api.create(.configMaps, namespace: "kube-system", ["metadata": ["name": "foreign"]])
+      let impossible = [".", "..", "a/b", "a/\u{301}", "%61", String(repeating: "a", count: 100_000)]
+      for (index, name) in impossible.enumerated() { try await add("kept-\(index)", owner: name) }
+      try await add("kept-version", owner: "absent", version: "example.com")
+      try await add("kept-blocker", owner: "..", uid: foreign["metadata"]["uid"])
+      for name in ["read only", "?watch=true", "a#b", "\u{E9}", "e\u{301}"] { try await add(name, owner: name) }
+      try await api.delete(.configMaps, namespace: "kube-system", name: "foreign", propagation: "Foreground")
+      context.informer(.customResourceDefinitions).replaceAll(by: [])
+      context.informer(.namespaces).replaceAll(by: [])
+      let collector = GarbageCollector(context)
+      try await run([collector.runInformers, collector.run]) {
+        guard try await api.find(.configMaps, namespace: "kube-system", name: "foreign") == nil else { return false }
+        return try await api.listMetadata(roles, namespace: "default").allSatisfy { $0.name.hasPrefix("kept-") }
+      }
+      #expect(try await api.listMetadata(roles, namespace: "default").count == impossible.count + 2)
+    }
+  }
+
   @Test("lets a dead conversion webhook hold up only the owners of its kind, and says why")
   func deadConversion() async throws {
     try await withContext { context, api in
