@@ -82,6 +82,15 @@ public final class TestFolder: Sendable {
   }
 
   deinit { try? FileManager.default.removeItem(atPath: path) }
+
+  /// Makes a link to itself, which not even root can read, and returns its path.
+  @discardableResult
+  public func makeUnreadable(_ name: String) throws -> String {
+    let link: URL = URL(filePath: "\(path)/\(name)")
+    try FileManager.default.createDirectory(at: link.deletingLastPathComponent(), withIntermediateDirectories: true)
+    try FileManager.default.createSymbolicLink(atPath: link.path, withDestinationPath: link.path)
+    return link.path
+  }
 }
 
 /// Does two things at a time, which wait more than they compute.

@@ -98,8 +98,8 @@ struct LayerUnpacker: ~Copyable {
     guard let name = components.last else {
       // The root itself: only its attributes matter.
       if entry.kind == .directory {
-        fchown(root.number, entry.user, entry.group)
-        fchmod(root.number, entry.mode)
+        try Disk.checkChown(fchown(root.number, entry.user, entry.group))
+        guard fchmod(root.number, entry.mode) == 0 else { throw SystemError("chmod") }
       }
       return
     }
@@ -141,7 +141,7 @@ struct LayerUnpacker: ~Copyable {
     case .file: try unpackFile(entry, name, in: directory, &reader)
     case .symbolicLink:
       guard symlinkat(Self.raw(entry.target), directory, name) == 0 else { throw SystemError("symlink") }
-      fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW)
+      try Disk.checkChown(fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW))
       utimensat(directory, name, Self.times(entry), AT_SYMLINK_NOFOLLOW)
     case .hardLink: try link(entry, name, in: directory)
     case .characterDevice, .blockDevice, .fifo:
@@ -158,7 +158,7 @@ struct LayerUnpacker: ~Copyable {
         clinux_make_node(
           directory, name, UInt32(type) | entry.mode, entry.deviceMajor, entry.deviceMinor),
         "mknod")
-      fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW)
+      try Disk.checkChown(fchownat(directory, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW))
       // mknod applies the umask.
       guard fchmodat(directory, name, entry.mode, 0) == 0 else { throw SystemError("chmod") }
       utimensat(directory, name, Self.times(entry), AT_SYMLINK_NOFOLLOW)
@@ -166,10 +166,13 @@ struct LayerUnpacker: ~Copyable {
   }
 
   private static func setAccess(of file: borrowing Descriptor, _ entry: TarEntry) throws {
-    fchown(file.number, entry.user, entry.group)
+    // To chown, the largest id means "unchanged". A program that stays root's by accident must not run as root.
+    let hasOwner: Bool =
+      try Disk.checkChown(fchown(file.number, entry.user, entry.group)) && max(entry.user, entry.group) != .max
+    let mode: mode_t = hasOwner || geteuid() != 0 ? entry.mode : entry.mode & ~(S_ISUID | S_ISGID)
     try ExtendedAttributes.set(entry.extendedAttributes, on: file.number)
     // Last: a new owner clears the set-id bits, and an ACL changes the permission bits.
-    guard fchmod(file.number, entry.mode) == 0 else { throw SystemError("chmod") }
+    guard fchmod(file.number, mode) == 0 else { throw SystemError("chmod") }
   }
 
   private func unpackFile(
@@ -249,15 +252,16 @@ struct LayerUnpacker: ~Copyable {
   /// Source: containerd, which does the same; the OCI specification leaves it open.
   private func adoptAccess(to path: RawName, _ directory: borrowing Descriptor) throws(SystemError) {
     // Whatever this process creates files with.
-    fchmod(directory.number, 0o755)
+    guard fchmod(directory.number, 0o755) == 0 else { throw SystemError("chmod") }
     for layer in lower {
-      guard let top = try? Descriptor(opening: layer, O_RDONLY | O_DIRECTORY) else { continue }
+      let top: Descriptor = try Descriptor(opening: layer, O_RDONLY | O_DIRECTORY)
       let number = clinux_open_in_root(top.number, path, O_RDONLY | O_DIRECTORY, 0)
       if number == -ENOENT { continue }
       // Another kind of file, or the mark of a deletion: the directory has nothing to do with those further below.
-      guard number >= 0 else { return }
+      if [ENOTDIR, ELOOP, ENAMETOOLONG].contains(-number) { return }
+      try SystemError.check(number, "open a directory of", layer)
       let attributes = ExtendedAttributes.read(from: number)
-      Descriptor(owning: number).copyAccess(to: directory)
+      try Descriptor(owning: number).copyAccess(to: directory)
       try ExtendedAttributes.set(attributes, on: directory.number)
       return
     }

@@ -60,12 +60,12 @@ public struct Descriptor: ~Copyable, Sendable {
   }
 
   /// Gives another file this one's owner and permissions.
-  public func copyAccess(to other: borrowing Descriptor) {
+  public func copyAccess(to other: borrowing Descriptor) throws(SystemError) {
     var info = stat()
-    guard fstat(number, &info) == 0 else { return }
-    fchown(other.number, info.st_uid, info.st_gid)
+    guard fstat(number, &info) == 0 else { throw SystemError("stat") }
+    try Disk.checkChown(fchown(other.number, info.st_uid, info.st_gid))
     // After the owner: changing that clears the set-id bits.
-    fchmod(other.number, info.st_mode & 0o7777)
+    guard fchmod(other.number, info.st_mode & 0o7777) == 0 else { throw SystemError("chmod") }
   }
 
   /// Waits until nobody else holds this file's lock, then holds it until the descriptor closes.

@@ -8,6 +8,7 @@ public enum Disk {
   /// The largest file that is read whole: state files, manifests and configurations are far smaller.
   public static let wholeFileBytes = 16 << 20
 
+  /// False after any error too; see ``isPresent(_:)``.
   public static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
   public static func isSameFile(_ first: String, _ second: String) -> Bool {
@@ -39,7 +40,8 @@ public enum Disk {
     let file = try Descriptor(opening: path, O_RDONLY)
     var bytes: [UInt8] = []
     while true {
-      let part = try file.read(upTo: 64 << 10)
+      let part: [UInt8]
+      do { part = try file.read(upTo: 64 << 10) } catch { throw SystemError("read", path, number: error.number) }
       if part.isEmpty { return bytes }
       bytes += part
       if bytes.count > limit { throw SystemError("read", path, number: EFBIG) }
@@ -101,8 +103,17 @@ public enum Disk {
   /// Takes all permissions from group and others, if others have any. A directory that is missing stays so.
   public static func closeToOthers(_ path: String) throws(SystemError) {
     var info = stat()
-    guard stat(path, &info) == 0, info.st_mode & 0o007 != 0 else { return }
+    guard try isPresent(path), stat(path, &info) != 0 || info.st_mode & 0o007 != 0 else { return }
     guard chmod(path, 0o700) == 0 else { throw SystemError("chmod", path) }
+  }
+
+  /// Checks the result of a `chown`, and returns whether the owner has changed.
+  ///
+  /// A process that isn't root, or whose user namespace lacks the ids, can never give a file away. That is no error.
+  @discardableResult
+  public static func checkChown(_ result: Int32, _ path: String = "") throws(SystemError) -> Bool {
+    guard result == 0 || errno == EPERM || errno == EINVAL else { throw SystemError("chown", path) }
+    return result == 0
   }
 
   /// Creates a directory and those above it; existing ones stay as they are.
@@ -122,32 +133,12 @@ public enum Disk {
   }
 
   /// The names in a directory, sorted; none if it can't be read.
-  public static func names(in path: String) -> [String] {
-    guard let directory = opendir(path) else { return [] }
-    defer { closedir(directory) }
-    var names: [String] = []
-    while let entry = readdir(directory) {
-      let name = withUnsafePointer(to: &entry.pointee.d_name) {
-        $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-      }
-      if name != "." && name != ".." { names.append(name) }
-    }
-    return names.sorted()
-  }
+  public static func names(in path: String) -> [String] { (try? list(path)) ?? [] }
 
   public enum Kind: Sendable { case directory, file, link, other }
 
-  /// What a path names, links not followed; nil if nothing.
-  public static func kind(_ path: String) -> Kind? {
-    var info = stat()
-    guard lstat(path, &info) == 0 else { return nil }
-    return switch info.st_mode & S_IFMT {
-    case S_IFDIR: .directory
-    case S_IFREG: .file
-    case S_IFLNK: .link
-    default: .other
-    }
-  }
+  /// What a path names, links not followed; nil if nothing, or after any error.
+  public static func kind(_ path: String) -> Kind? { try? kindIfPresent(path) }
 
   /// The type bits (`S_IFMT`) of what a path leads to, links followed; nil if nothing.
   public static func type(_ path: String) -> mode_t? {
@@ -203,7 +194,7 @@ public enum Disk {
   private static func empty(
     _ directory: Int32, _ path: String, top: Int32, device: dev_t, depth: Int, _ hasMoved: inout Bool
   ) throws(SystemError) {
-    for name in try rawNames(in: directory, path) {
+    for name in try rawNames(of: ".", in: directory, path) {
       if unlinkat(directory, name, 0) == 0 || errno == ENOENT { continue }
       guard errno == EISDIR || errno == EPERM else { throw SystemError("unlink in", path) }
       if try removeIfEmpty(name, in: directory, path) { continue }
@@ -227,8 +218,8 @@ public enum Disk {
   }
 
   /// The names in a directory as the kernel has them, each with the zero at its end.
-  private static func rawNames(in directory: Int32, _ path: String) throws(SystemError) -> [[CChar]] {
-    let number = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+  static func rawNames(of name: String, in directory: Int32, _ path: String) throws(SystemError) -> [[CChar]] {
+    let number = openat(directory, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard number >= 0 else { throw SystemError("open", path) }
     guard let entries = fdopendir(number) else {
       close(number)
@@ -236,7 +227,10 @@ public enum Disk {
     }
     defer { closedir(entries) }
     var names: [[CChar]] = []
-    while let entry = readdir(entries) {
+    while true {
+      // Only errno tells a failure from the directory's end.
+      errno = 0
+      guard let entry = readdir(entries) else { break }
       let name = withUnsafePointer(to: &entry.pointee.d_name) {
         $0.withMemoryRebound(to: CChar.self, capacity: 256) {
           Array(UnsafeBufferPointer(start: $0, count: Int(strlen($0)) + 1))
@@ -244,6 +238,7 @@ public enum Disk {
       }
       if name != [46, 0], name != [46, 46, 0] { names.append(name) }
     }
+    guard errno == 0 else { throw SystemError("read", path) }
     return names
   }
 

@@ -10,10 +10,17 @@ public enum MountTable {
     return try Disk.read("/proc/self/mountinfo")
   }
 
-  /// Where something is mounted below a directory.
-  public static func places(below directory: String) -> [String] {
-    guard let real = Disk.realPath(directory), let bytes = try? read() else { return [] }
-    return places(below: real, in: String(decoding: bytes, as: UTF8.self))
+  /// Where something is mounted below a directory; nowhere if the table can't be read.
+  public static func places(below directory: String) -> [String] { (try? list(below: directory)) ?? [] }
+
+  /// Like ``places(below:)``, for callers that must not miss a mount.
+  public static func list(below directory: String) throws(SystemError) -> [String] {
+    guard let real = Disk.realPath(directory) else {
+      let failure: SystemError = SystemError("resolve", directory)
+      guard Disk.mayExist(directory) else { return [] }
+      throw failure
+    }
+    return places(below: real, in: String(decoding: try read(), as: UTF8.self))
   }
 
   /// Whether something is mounted at a path. The mounted file system isn't asked.

@@ -25,11 +25,9 @@ public struct SecretFiles: Sendable {
 
   /// Makes the names in the directory durable, after a rename or a removal.
   public func sync() throws {
-    let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw StartFailure("can't sync \(directory): \(reason())") }
-    defer { close(descriptor) }
-    // EINVAL: the file system has no sync for directories.
-    guard fsync(descriptor) == 0 || errno == EINVAL else { throw StartFailure("can't sync \(directory): \(reason())") }
+    do { try Disk.syncDirectory(directory) } catch {
+      throw StartFailure("can't sync \(directory): \(errorText(error.number))")
+    }
   }
 
   /// Like `read`, but throws if the file is blank. Use it for a file that must not be regenerated, since others rely on
@@ -45,7 +43,7 @@ public struct SecretFiles: Sendable {
   /// The file's text, or nil where there is no such file.
   public func read(_ name: String) throws -> String? {
     let path = directory + "/" + name
-    guard FileManager.default.fileExists(atPath: path) else { return nil }
+    guard Disk.mayExist(path) else { return nil }
     let bytes: [UInt8]
     do { bytes = try TextFile.bytes(path) } catch { throw StartFailure(cause: error) }
     // A power loss may leave zeros. The caller knows whether such a file can be made again.

@@ -17,6 +17,11 @@ public enum Forwarding {
     try set("ipv6/conf/all/forwarding", to: 1)
   }
 
+  /// Like ``set(_:to:)``, for a setting that a kernel without IPv6 or br_netfilter lacks.
+  public static func setIfPresent(_ name: String, to value: Int) throws(SystemError) {
+    try Disk.setIfPresent("/proc/sys/net/" + name, to: "\(value)")
+  }
+
   /// - Parameter name: a path below `/proc/sys/net`.
   public static func set(_ name: String, to value: Int) throws(SystemError) {
     try Descriptor(opening: "/proc/sys/net/" + name, O_WRONLY).writeAll(Array("\(value)".utf8))
