@@ -24,7 +24,7 @@ public struct GradualRemoval {
     defer { close(file) }
     guard .now < deadline, lseek(file, 0, SEEK_END) > Self.stepBytes, unlink(path) == 0 else { return false }
     // The unlink is made durable first, so that a crash can't leave a truncated file under its name.
-    if Self.syncFolder(of: path) { shrink(file) }
+    if (try? FolderSync.sync(FolderSync.parent(of: path))) != nil { shrink(file) }
     return true
   }
 
@@ -37,13 +37,5 @@ public struct GradualRemoval {
     for size in stride(from: status.st_size - Self.stepBytes, to: 0, by: -Self.stepBytes) {
       guard .now < deadline, ftruncate(file, size) == 0, fsync(file) == 0 else { return }
     }
-  }
-
-  private static func syncFolder(of path: String) -> Bool {
-    let name: String = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
-    let folder: Int32 = open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    guard folder >= 0 else { return false }
-    defer { close(folder) }
-    return fsync(folder) == 0
   }
 }

@@ -1,4 +1,5 @@
 import Glibc
+import LargeFiles
 import Primitives
 import Synchronization
 
@@ -140,38 +141,25 @@ extension LinuxFileSystem {
   // MARK: Directories
 
   func syncDirectory(_ path: String) throws(PersistenceError) {
-    let handle = Handle(
-      descriptor: try check("open", path: path) { open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) })
-    if fsync(handle.descriptor) != 0 { throw failure("fsync", errno, path: path) }
+    do { try FolderSync.sync(path) } catch { throw failure(error.call, error.number, path: path) }
   }
 
   func createDirectory(_ path: String) throws(PersistenceError) {
-    if mkdir(path, 0o700) == 0 { return try syncParent(of: path) }
+    let parent: String = FolderSync.parent(of: path)
+    if mkdir(path, 0o700) == 0 { return try syncDirectory(parent) }
     switch errno {
     case EEXIST:
       var status = stat()
       try check("stat", path: path) { stat(path, &status) }
       if status.st_mode & S_IFMT != S_IFDIR { throw failure("mkdir", ENOTDIR, path: path) }
     case ENOENT:
-      guard let parent = parent(of: path) else { throw failure("mkdir", ENOENT, path: path) }
+      guard parent != "." else { throw failure("mkdir", ENOENT, path: path) }
       try createDirectory(parent)
       try check("mkdir", path: path) { mkdir(path, 0o700) }
-      try syncParent(of: path)
+      try syncDirectory(parent)
     default:
       throw failure("mkdir", errno, path: path)
     }
-  }
-
-  /// Makes a name, or its removal, durable.
-  func syncParent(of path: String) throws(PersistenceError) {
-    try syncDirectory(parent(of: path) ?? ".")
-  }
-
-  private func parent(of path: String) -> String? {
-    var trimmed = Substring(path)
-    while trimmed.count > 1, trimmed.last == "/" { trimmed.removeLast() }
-    guard let slash = trimmed.lastIndex(of: "/") else { return nil }
-    return slash == trimmed.startIndex ? "/" : String(trimmed[..<slash])
   }
 
   func names(in path: String) throws(PersistenceError) -> [String] {
