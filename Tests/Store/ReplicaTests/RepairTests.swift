@@ -75,6 +75,38 @@ import Testing
     #expect(error?.isDamage == true)
   }
 
+  @Test(arguments: [false, true]) func segmentsAreDeletedOnlyBehindAMark(lacksInodes: Bool) throws {
+    let disk = cluster.devices[victim]
+    try disk.perform([.remove(path: Self.markPath), .syncDirectory(path: "/data/wal")])
+    disk.capacity = disk.usedBytes
+    disk.setFault { if case .write = $0 { PersistenceError(lacksInodes ? .diskFull : .io, "refused") } else { nil } }
+    let deleted = try? DamagedFiles(data: "/data", log: "/data/wal", fileSystem: disk).deleteIfDiskIsFull()
+    disk.crash()
+    #expect((deleted != nil) == lacksInodes)
+    #expect(disk.contents(of: Self.markPath) == (lacksInodes ? [] : nil))
+    #expect(disk.paths.contains { $0.hasSuffix(".wal") } == !lacksInodes)
+  }
+
+  @Test func aRepairTakesNothingUnreadableForAbsent() throws {
+    let disk = cluster.devices[victim]
+    let files = DamagedFiles(data: "/data", log: "/data/wal", fileSystem: disk)
+    try disk.perform([.createDirectory(path: "/data/wal/damaged-0")])
+    #expect(try files.freeName() == "damaged-0")
+    disk.capacity = disk.usedBytes
+    disk.setFault {
+      switch $0 {
+      case .list("/data/snap"), .list("/data/wal/damaged-0"), .size("/data/unfinished-repair"):
+        PersistenceError(.io, "unreadable")
+      default: nil
+      }
+    }
+    let before = disk.paths
+    #expect(try files.freeName() == "damaged-1")
+    #expect(throws: PersistenceError.self) { try files.putBack() }
+    #expect(throws: PersistenceError.self) { try files.deleteIfDiskIsFull() }
+    #expect(disk.paths == before)
+  }
+
   @Test func aMemberInDoubtSaysWhomItWaitsFor() throws {
     try loseLastPut()
     cluster.isolated = [leader]

@@ -45,7 +45,16 @@ public struct DamagedFiles: Sendable {
   /// The names of the data directory's folders of this kind.
   public func folderNames(of kind: Kind) -> [String] { names(in: data).filter(kind.isFolder) }
 
-  private func names(in folder: String) -> [String] { (try? fileSystem.list(folder)) ?? [] }
+  /// The names in a folder; none if the folder doesn't exist.
+  private func list(_ folder: String) throws(PersistenceError) -> [String] {
+    do { return try fileSystem.list(folder) } catch {
+      guard error.code == .missing else { throw error }
+      return []
+    }
+  }
+
+  /// Like `list`, for clean-ups, which skip an unreadable folder.
+  private func names(in folder: String) -> [String] { (try? list(folder)) ?? [] }
 
   private static func isData(_ name: String) -> Bool { name.hasSuffix(".wal") || name.hasSuffix(".snapshot") }
 
@@ -63,13 +72,14 @@ public struct DamagedFiles: Sendable {
       ?? (try? ClusterPosition.read(.members, in: data, on: fileSystem))
   }
 
-  /// The first folder name of this kind that holds no files.
-  public func freeName(_ kind: Kind = .damaged) -> String {
+  /// The first folder name of this kind that is known to hold no files.
+  public func freeName(_ kind: Kind = .damaged) throws(PersistenceError) -> String {
+    let existing: [String] = try list(data) + list(log)
     var number: Int = 0
     while true {
       let name: String = kind.rawValue + String(number)
       let paths: [String] = folders(name).map(\.aside) + ["\(data)/\(name)"]
-      if paths.flatMap({ (try? fileSystem.list($0)) ?? [] }).allSatisfy({ $0 == "snap" }) { return name }
+      if !existing.contains(name) || (try? paths.flatMap(list))?.allSatisfy({ $0 == "snap" }) == true { return name }
       number += 1
     }
   }
@@ -86,7 +96,7 @@ public struct DamagedFiles: Sendable {
   /// - Returns: the folders that the files were moved to.
   /// - Throws: after any error, ``putBack()`` restores the original state.
   public func putAside(as kind: Kind = .damaged) throws(PersistenceError) -> [String] {
-    let name: String = freeName(kind)
+    let name: String = try freeName(kind)
     try fileSystem.perform(folders(name).map { .createDirectory(path: $0.aside) })
     try fileSystem.perform([
       // A member that last ran an older release has no `has-run` file yet. An existing file keeps its contents.
@@ -106,7 +116,7 @@ public struct DamagedFiles: Sendable {
   /// Puts the files back that this repair, or one that was cut short, has put aside; does nothing if there are none.
   /// Takes the lock for that, and releases it.
   public func putBack() throws(PersistenceError) {
-    guard (try? fileSystem.size(note)) != nil else { return }
+    guard try fileSystem.size(note) != nil else { return }
     unlock()
     try lock()
     defer { unlock() }
@@ -191,15 +201,27 @@ public struct DamagedFiles: Sendable {
     guard [data, log].contains(where: { lacks(Self.workingBytes, at: $0) }) else { return [] }
     let own: [String] = ["\(data)/snap", log]
     for folder in own {
-      // Without a mark, a folder without segments looks like a disk that isn't mounted, and no start would repair it.
-      if folder == log {
-        let mark: String = WriteAheadLog.highWaterMarkPath(in: log)
-        try? fileSystem.perform([.write(path: mark, offset: 0, bytes: .array([])), .syncDirectory(path: log)])
-      }
+      if folder == log { try ensureMark() }
       try fileSystem.perform(
-        names(in: folder).filter(Self.isData).map { .remove(path: "\(folder)/\($0)") } + [.syncDirectory(path: folder)])
+        list(folder).filter(Self.isData).map { .remove(path: "\(folder)/\($0)") } + [.syncDirectory(path: folder)])
     }
     return own + deleteKeptFiles()
+  }
+
+  /// Without a mark, a folder without segments looks like a disk that isn't mounted, and no start would repair it.
+  private func ensureMark() throws(PersistenceError) {
+    let mark: String = WriteAheadLog.highWaterMarkPath(in: log)
+    if try fileSystem.size(mark) == nil {
+      do { try fileSystem.perform([.write(path: mark, offset: 0, bytes: .array([]))]) } catch {
+        // A disk without a free inode has no room for a new file, so a segment becomes the mark.
+        guard error.code == .diskFull, let name = try list(log).first(where: Self.isData) else { throw error }
+        let segment: String = "\(log)/\(name)"
+        try fileSystem.perform([
+          .truncate(path: segment, size: 0), .syncData(path: segment), .rename(from: segment, to: mark),
+        ])
+      }
+    }
+    try fileSystem.perform([.syncDirectory(path: log)])
   }
 
   // MARK: Moving

@@ -176,10 +176,14 @@ public struct RecoveredReplica {
     if !isNoted {
       // A full disk must not keep a member from starting; the next start tries again.
       let text = "This member has voted and written to its log. It must not start without that log.\n"
-      try? fileSystem.perform([
-        .write(path: note, offset: 0, bytes: .array([UInt8](text.utf8))), .syncData(path: note),
-        .syncDirectory(path: directory),
-      ])
+      do {
+        try fileSystem.perform([
+          .write(path: note, offset: 0, bytes: .array([UInt8](text.utf8))), .syncData(path: note),
+          .syncDirectory(path: directory),
+        ])
+      } catch {
+        guard error.code == .diskFull else { throw error }
+      }
     }
     if barrier?.index == .zero { try ClusterPosition.remove(.repairing, in: directory, on: fileSystem) }
     let repairIndex: LogIndex = barrier?.index ?? .zero

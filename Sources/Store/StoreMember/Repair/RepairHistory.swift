@@ -46,7 +46,7 @@ struct RepairHistory: Sendable {
   func keep(_ damage: PersistenceError) throws(PersistenceError) {
     try record(damage)
     guard let path = damage.path, let file = path.split(separator: "/").last else { return }
-    let name: String = files.freeName()
+    let name: String = try files.freeName()
     let folder: String = "\(path.hasSuffix(".wal") ? files.log : files.data)/\(name)"
     try LinuxFileSystem().perform([.createDirectory(path: "\(files.data)/\(name)"), .createDirectory(path: folder)])
     try? FileManager.default.linkItem(atPath: path, toPath: "\(folder)/\(file)")
