@@ -44,10 +44,10 @@ struct DumpLogCommand: ParsableCommand {
     }
     let types = type.map { Set($0.split(separator: ",").map(String.init)) }
     let range = LogIndex(startIndex)...LogIndex(max(startIndex, endIndex ?? .max))
+    let directory: String = try StoreLogPlace.directory(of: dataDir)
     let inspection: LogInspection
     do {
-      inspection = try LogInspection.run(
-        StoreLogPlace.directory(of: dataDir), fileSystem: LinuxFileSystem()) { batch in
+      inspection = try LogInspection.run(directory, fileSystem: LinuxFileSystem()) { batch in
         for entry in batch.entries where range.contains(entry.index) {
           list(LoggedEntry(entry), types)
         }

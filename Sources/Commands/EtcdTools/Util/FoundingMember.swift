@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import Linux
 import Primitives
 import Replica
 import StoreMember
@@ -55,9 +56,7 @@ struct FoundingMember: ParsableArguments {
     // What a script makes of an unset variable is the default, as in etcdutl.
     let directory = dataDir?.nilIfEmpty ?? "\(name).martlet"
     let log = (walDir?.nilIfEmpty).map { URL(fileURLWithPath: $0).standardizedFileURL.path }
-    if let log,
-      (try? FileManager.default.contentsOfDirectory(atPath: log))?.contains(where: { $0 != "lost+found" }) == true
-    {
+    if let log, try Disk.list(log).contains(where: { $0 != "lost+found" }) {
       throw StartFailure("--wal-dir \(log) is not empty; a restored member needs one of its own")
     }
     return Place(directory: directory, identity: identity, founders: founders, logDirectory: log)

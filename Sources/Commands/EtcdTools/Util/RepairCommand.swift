@@ -46,7 +46,7 @@ struct RepairCommand: AsyncParsableCommand {
   }
 
   private func repair() async throws {
-    let log = StoreLogPlace.directory(of: dataDir)
+    let log = try StoreLogPlace.directory(of: dataDir)
     let files = DamagedFiles(data: dataDir, log: log, fileSystem: LinuxFileSystem())
     try files.putBack()
     let damage = try Self.damage(of: dataDir, log: log)

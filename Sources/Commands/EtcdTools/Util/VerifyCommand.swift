@@ -69,7 +69,7 @@ struct VerifyCommand: ParsableCommand {
   }
 
   private func verifyLog(after snapshot: LogIndex, _ report: inout VerificationReport) throws {
-    let directory = StoreLogPlace.directory(of: dataDir)
+    let directory = try StoreLogPlace.directory(of: dataDir)
     let inspection: LogInspection
     var unreadable: [(batch: LogInspection.Batch, index: LogIndex, problem: String)] = []
     do {

@@ -29,8 +29,8 @@ public struct ArchivePlan: Sendable {
   func readAttachments() throws -> [String: [UInt8]] {
     guard let (directory, names) = attachments else { return [:] }
     var files: [String: [UInt8]] = [:]
-    for name in names where Disk.exists("\(directory)/\(name)") {
-      files[name] = try Disk.read("\(directory)/\(name)", limit: Self.mostAttachmentBytes)
+    for name in names {
+      files[name] = try Disk.ifPresent(Disk.read("\(directory)/\(name)", limit: Self.mostAttachmentBytes))
     }
     return files
   }

@@ -47,7 +47,7 @@ public final class EtcdDataDirectory: Sendable {
 
   /// Whether an etcd runs with it, and therefore holds the database's lock.
   public func isInUse() throws -> Bool {
-    guard Disk.exists(openPath + Self.databases[0]) else { return false }
+    guard try Disk.isPresent(openPath + Self.databases[0]) else { return false }
     let database = try Descriptor(opening: openPath + Self.databases[0], O_RDONLY).release()
     defer { close(database) }
     return flock(database, LOCK_SH | LOCK_NB) != 0
@@ -59,7 +59,7 @@ public final class EtcdDataDirectory: Sendable {
     do throws(SystemError) {
       // Only the names must outlive a power loss, and writes are paused meanwhile: one sync is enough.
       try Disk.write(Array(Self.note.utf8), to: "\(openPath)/proxy", mode: 0o644, isDurable: false)
-      if Disk.exists("\(member)/snap"), rename(member, "\(openPath)/\(Self.retired)") != 0 {
+      if try Disk.isPresent("\(member)/snap"), rename(member, "\(openPath)/\(Self.retired)") != 0 {
         throw SystemError("rename", "member")
       }
       try Disk.write(Array(Self.note.utf8), to: member, mode: 0o644, isDurable: false)

@@ -5,6 +5,7 @@ import EtcdProto
 import Foundation
 import Glibc
 import LargeFiles
+import Linux
 import Primitives
 
 /// Downloads a snapshot to a file. The file appears only once it is complete and durable.
@@ -27,12 +28,9 @@ public struct SnapshotDownload {
     try await download(client, to: descriptor, part)
     guard fsync(descriptor) == 0 else { throw failure("could not sync \(part)") }
     guard rename(part, path) == 0 else { throw failure("could not rename \(part) to \(path)") }
-    // NSString's `deletingLastPathComponent` traps on a name of one letter.
-    let directory = URL(fileURLWithPath: path).deletingLastPathComponent().path
-    let folder = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-    if folder >= 0 {
-      fsync(folder)
-      close(folder)
+    do { try Disk.syncName(of: path) } catch {
+      // A folder with write permission but no read permission can't be opened for a sync.
+      guard error.number == EACCES else { throw StartFailure("could not sync the folder of \(path)", cause: error) }
     }
   }
 
