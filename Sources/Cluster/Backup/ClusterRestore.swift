@@ -85,16 +85,16 @@ public struct ClusterRestore {
     }
     // The store is moved into place last, so that it is never paired with another cluster's keys.
     let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
-    let outdated = ["api-servers", BackupStatus.fileName] + (keys.map(foreignCredentials) ?? [])
+    let outdated = try ["api-servers", BackupStatus.fileName] + (keys.map(foreignCredentials) ?? [])
     return (revision, try swap(in: new, from: staging.path, outdated: outdated))
   }
 
   // MARK: Checks
 
   public func checkNothingRuns() throws {
-    let members = (try? FileManager.default.contentsOfDirectory(atPath: directory + "/store")) ?? []
+    let members: [String] = try Disk.list(directory + "/store")
     let locks = [DataDirectory.lockFile] + members.map { "store/\($0)/LOCK" }
-    if locks.contains(where: { StagingFolder.isLocked("\(directory)/\($0)") }) { throw isRunning }
+    if try locks.contains(where: { try StagingFolder.isLocked("\(directory)/\($0)") }) { throw isRunning }
   }
 
   private var isRunning: StartFailure {
@@ -120,8 +120,9 @@ public struct ClusterRestore {
   /// former cluster.
   private func machineWithoutStore(network: Value?, replacesNetwork: Bool) throws -> String? {
     let path = "\(directory)/\(MachineState.fileName)"
-    guard Disk.exists(path) || network != nil else { return nil }
-    let text = Disk.exists(path) ? NodeFiles.text(path) : "{}"
+    let isPresent: Bool = try Disk.isPresent(path)
+    guard isPresent || network != nil else { return nil }
+    let text = isPresent ? NodeFiles.text(path) : "{}"
     guard var machine = text.flatMap({ try? Value(json: $0) }), machine.object != nil else {
       throw StartFailure("\(path) can't be read as a JSON object; repair it or move it away")
     }
@@ -132,9 +133,8 @@ public struct ClusterRestore {
   }
 
   /// The paths of node credentials that another cluster's CA issued. The nodes would otherwise keep presenting them.
-  private func foreignCredentials(beside keys: ClusterKeys) -> [String] {
-    let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
-    return names.filter { $0 == "node" || $0.hasPrefix("node-") }.flatMap { node -> [String] in
+  private func foreignCredentials(beside keys: ClusterKeys) throws -> [String] {
+    try Disk.list(directory).filter { $0 == "node" || $0.hasPrefix("node-") }.flatMap { node -> [String] in
       guard let authority = NodeFiles.text("\(directory)/\(node)/pki/ca.crt"), authority != keys.files["ca.crt"]
       else { return [] }
       return ["\(node)/pki", "\(node)/node.kubeconfig"]
@@ -171,7 +171,7 @@ public struct ClusterRestore {
   /// - Parameter outdated: files that are moved aside without a replacement.
   /// - Returns: the folder that holds the old files; nil if there were none.
   private func swap(in new: [String], from staging: String, outdated: [String]) throws -> String? {
-    let old = (Array(new.reversed()) + outdated).filter { access("\(directory)/\($0)", F_OK) == 0 }
+    let old = try (Array(new.reversed()) + outdated).filter { try Disk.isPresent("\(directory)/\($0)") }
     func folder(_ time: Int64) -> String { "\(directory)/before-restore-\(time)" }
     var time = Timestamp.now.secondsSinceEpoch
     while access(folder(time), F_OK) == 0 { time += 1 }
@@ -184,9 +184,11 @@ public struct ClusterRestore {
     for name in new { moves.append(("\(staging)/\(name)", "\(directory)/\(name)")) }
     for (index, move) in moves.enumerated() where rename(move.from, move.to) != 0 {
       let reason = errorText(errno)
-      for done in moves[..<index].reversed() { rename(done.to, done.from) }
+      // The undoing stops at a failure, so that the old store never returns beside the new keys.
+      let isUndone: Bool = moves[..<index].reversed().allSatisfy { rename($0.to, $0.from) == 0 }
       rmdir(aside)
-      throw StartFailure("cannot move \(move.from) to \(move.to): \(reason); nothing was changed")
+      let outcome: String = isUndone ? "nothing was changed" : "the former files are in \(aside); restore again"
+      throw StartFailure("cannot move \(move.from) to \(move.to): \(reason); \(outcome)")
     }
     if !old.isEmpty { try SecretFiles(directory: aside).sync() }
     try SecretFiles(directory: directory).sync()

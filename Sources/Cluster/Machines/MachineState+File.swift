@@ -12,8 +12,12 @@ extension MachineState {
 
   public init(directory: String) throws {
     let path = "\(directory)/\(Self.fileName)"
-    guard let data = FileManager.default.contents(atPath: path) else {
-      guard access(path, F_OK) != 0 else { throw StartFailure("cannot read \(path): run as the user who owns it") }
+    let bytes: [UInt8]?
+    do { bytes = try Disk.ifPresent(Disk.read(path)) } catch {
+      let reason: String = error.number == EACCES ? "run as the user who owns it" : errorText(error.number)
+      throw StartFailure("cannot read \(path): \(reason)").caused(by: error)
+    }
+    guard let data: Data = bytes.map({ Data($0) }) else {
       self.init()
       return
     }
@@ -27,13 +31,13 @@ extension MachineState {
 
   /// Whether the directory is that of a member of a cluster, so that a join command needs no secrets.
   public func hasJoined(directory: String) -> Bool {
-    workerOf != nil || isJoining != true && access(directory + "/pki/ca.key", F_OK) == 0
+    workerOf != nil || isJoining != true && Disk.mayExist(directory + "/pki/ca.key")
   }
 
   /// Whether the next start creates a cluster. A first start that failed before the store ran doesn't count.
   public func isNewCluster(directory: String) -> Bool {
-    workerOf == nil && store == nil && Disk.names(in: directory + "/store").isEmpty
-      && !Disk.exists(directory + "/kubeconfig") && ServerFile(directory: directory).servers.isEmpty
+    workerOf == nil && store == nil && (try? Disk.list(directory + "/store")) == []
+      && !Disk.mayExist(directory + "/kubeconfig") && ServerFile(directory: directory).servers.isEmpty
   }
 
   public func save(directory: String) throws {

@@ -30,7 +30,7 @@ public struct OwnFiles {
     self.directory = directory
     let path = "\(directory)/\(Self.noteName)"
     do {
-      let note = access(path, F_OK) == 0 ? try Data(contentsOf: URL(filePath: path)) : Data("[]".utf8)
+      let note: Data = Data(try Disk.ifPresent(Disk.read(path)) ?? Array("[]".utf8))
       foreign = try JSONDecoder().decode(Set<String>.self, from: note)
     } catch {
       throw StartFailure("cannot read \(path), which distinguishes your files from Martlet's, so nothing was removed")
@@ -39,7 +39,7 @@ public struct OwnFiles {
 
   /// Records the names of a directory's existing files, unless Martlet has used the directory before.
   static func noteForeign(in directory: String) throws {
-    let names = names(in: directory)
+    let names: [String] = try Disk.list(directory)
     guard !names.contains(DataDirectory.lockFile), !names.contains(noteName) else { return }
     // `martlet node` may have run here by itself.
     let own =
@@ -57,7 +57,7 @@ public struct OwnFiles {
     if let folder = try MachineState(directory: directory).firstNode?.folder, !folder.isEmpty {
       try remove(Self.clusterNames.map { "\(folder)/\($0)" })
     }
-    let names = clusterFiles
+    let names = try clusterFiles()
     // Move the user's own files of these names aside: Martlet has written to them, and the next cluster needs the
     // names.
     for name in names where foreign.contains(name) {
@@ -77,11 +77,11 @@ public struct OwnFiles {
   /// - Returns: the names of the remaining files.
   public func purge() throws -> [String] {
     // A pod's volume may be a mount of the machine's own files.
-    if let mount = MountTable.places(below: directory).first {
+    if let mount = try MountTable.list(below: directory).first {
       throw StartFailure("\(mount) is still mounted, so nothing was removed: unmount it, and try again")
     }
     let isNode = (try? MachineState(directory: directory))?.firstNode?.folder == ""
-    let others = Self.names(in: directory).filter { name in
+    let others = try Disk.list(directory).filter { name in
       Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
         || ["node-", "apiserver-", "before-restore-"].contains {
           name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
@@ -89,20 +89,16 @@ public struct OwnFiles {
     }
     // These come last, so that a purge that fails can be repeated.
     let last = [MachineState.fileName, DataDirectory.lockFile, Self.noteName]
-    try remove((clusterFiles + others).filter { !foreign.contains($0) && !last.contains($0) } + last)
+    try remove((clusterFiles() + others).filter { !foreign.contains($0) && !last.contains($0) } + last)
     rmdir(directory)
-    return Self.names(in: directory)
+    return try Disk.list(directory)
   }
 
   /// The store, the keys and the kubeconfigs. A node's kubeconfig has its certificate in `pki`.
-  private var clusterFiles: [String] {
-    let nodes = Self.names(in: directory + "/pki").filter { $0.hasPrefix("node-") && $0.hasSuffix(".crt") }
+  private func clusterFiles() throws -> [String] {
+    let nodes = try Disk.list(directory + "/pki").filter { $0.hasPrefix("node-") && $0.hasSuffix(".crt") }
     let kubeconfigs = nodes.map { "\($0.dropLast(".crt".count)).kubeconfig" }
-    return (kubeconfigs + Self.clusterNames.sorted()).filter { access("\(directory)/\($0)", F_OK) == 0 }
-  }
-
-  private static func names(in directory: String) -> [String] {
-    ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).sorted()
+    return (kubeconfigs + Self.clusterNames.sorted()).filter { Disk.mayExist("\(directory)/\($0)") }
   }
 
   private func remove(_ names: [String]) throws {

@@ -13,11 +13,14 @@ public enum Preflight {
   /// Locks the data directory. The lock is released when this process exits.
   public static func lock(_ directory: String) throws {
     // Missing parents are not made: the data may belong on a disk that isn't mounted.
-    if mkdir(directory, 0o755) != 0 && errno != EEXIST {
+    let isNew: Bool = mkdir(directory, 0o755) == 0
+    if !isNew && errno != EEXIST {
       throw StartFailure("cannot create \(directory): \(errorText(errno))")
     }
-    // The parent may be one that this user can't read.
-    try? SecretFiles(directory: directory + "/..").sync()
+    do { try Disk.syncDirectory(directory + "/..") } catch {
+      // The parent may be one that this user can't read.
+      if isNew, error.number != EACCES { throw StartFailure("cannot create \(directory)", cause: error) }
+    }
     if let owner = try tryLock(directory) {
       throw StartFailure(
         "a cluster is already running in \(directory) (pid \(owner)); stop it first, "

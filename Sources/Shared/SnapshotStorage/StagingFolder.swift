@@ -15,7 +15,9 @@ public struct StagingFolder: Sendable {
     do { try SecretFiles(directory: parent).prepare() } catch { throw StartFailure(cause: error) }
     for name in (try? files.contentsOfDirectory(atPath: parent)) ?? [] where name.hasPrefix(Self.prefix) {
       let lock = "\(parent)/\(name)/lock"
-      if access(lock, F_OK) == 0, !Self.isLocked(lock) { try? files.removeItem(atPath: "\(parent)/\(name)") }
+      if access(lock, F_OK) == 0, (try? Self.isLocked(lock)) == false {
+        try? files.removeItem(atPath: "\(parent)/\(name)")
+      }
     }
     path = "\(parent)/\(Self.prefix)\(UUID().uuidString)"
     guard mkdir(path, 0o700) == 0 else { throw StartFailure("cannot write in \(parent): \(errorText(errno))") }
@@ -37,9 +39,8 @@ public struct StagingFolder: Sendable {
   }
 
   /// Whether a process holds flock(2) on a file.
-  public static func isLocked(_ path: String) -> Bool {
-    let file = open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return false }
+  public static func isLocked(_ path: String) throws -> Bool {
+    guard let file: Int32 = try Disk.ifPresent(Descriptor(opening: path, O_RDONLY).release()) else { return false }
     defer { close(file) }
     return flock(file, LOCK_SH | LOCK_NB) != 0
   }

@@ -36,15 +36,16 @@ struct RunDirectory: Sendable {
 
   init(_ dataDirectory: String) { path = dataDirectory + "/run" }
 
-  var exists: Bool { Self.nodeFiles.contains { Disk.exists("\(path)/\($0)") } }
+  var exists: Bool { Self.nodeFiles.contains { Disk.mayExist("\(path)/\($0)") } }
 
   /// The processes that still run. Forgets the others.
   func processes() -> [Process] {
     ((try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []).compactMap { file in
       let words = file.split(separator: ".", omittingEmptySubsequences: false)
       guard words.count >= 3, words.last == "pid", let pid = pid_t(words[words.count - 2]) else { return nil }
-      let process = Process(
-        name: words.dropLast(2).joined(separator: "."), pid: pid, birth: NodeFiles.text("\(path)/\(file)") ?? "")
+      // An unreadable file stays, since its process may still run.
+      guard let birth: String = NodeFiles.text("\(path)/\(file)") else { return nil }
+      let process = Process(name: words.dropLast(2).joined(separator: "."), pid: pid, birth: birth)
       if process.isRunning { return process }
       unlink("\(path)/\(file)")
       return nil

@@ -53,7 +53,7 @@ public enum SystemService {
       try settings.store()
       try control("enable")
       // systemctl doesn't sync the link that starts the service at boot.
-      try? SecretFiles(directory: "/etc/systemd/system/multi-user.target.wants").sync()
+      try Disk.ifPresent(Disk.syncDirectory("/etc/systemd/system/multi-user.target.wants"))
       printNow("martlet: starting \(ServiceUnit.name); Ctrl-C stops waiting, but leaves the service running")
       try await restartAndShow()
     } catch {
