@@ -29,6 +29,11 @@ struct CRITests {
     #expect(try message(container).linux.security.user.value == 7)
   }
 
+  @Test(arguments: ["4294967295", "2147483648", "5:4294967295", "5:4294967296", "5:-1"])
+  func anIDOutOfRangeNeverReachesTheDaemon(user: String) {
+    #expect(throws: RuntimeError.self) { try message(container(user: user)) }
+  }
+
   @Test func theImagesGroupAndPrefixedCapabilitiesCount() throws {
     var container = container(user: "5:6")
     container.security.droppedCapabilities = ["CAP_NET_RAW", "chown"]

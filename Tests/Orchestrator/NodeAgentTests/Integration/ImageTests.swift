@@ -4,6 +4,7 @@ import KubeAPI
 import TestKit
 import Testing
 
+@testable import Containers
 @testable import Images
 @testable import KubeClient
 @testable import Linux
@@ -109,6 +110,28 @@ struct LayerTests {
         #expect(info.st_mode & 0o7777 == mode_t(mode), "\(name)")
         #expect(info.st_uid == uid_t(user), "\(name)")
       }
+    }
+  }
+
+  @Test func `a program that can't get its owner is not set-uid root`() throws {
+    var archive = Archive()
+    archive.add("pax", type: "x", content: Array("18 uid=4294967295\n".utf8))
+    archive.add("tool", mode: 0o6755)
+    archive.finish()
+    try unpack(archive) { #expect(Disk.holds([], at: $0 + "/tool", mode: 0o755)) }
+  }
+
+  @Test func `an opaque directory hides the users of the layers below`() throws {
+    var (lower, upper) = (Archive(), Archive())
+    lower.add("etc/passwd", content: Array("web:x:33:44::/:\n".utf8))
+    upper.add("etc/.wh..wh..opq")
+    lower.finish()
+    upper.finish()
+    func isListed(_ layers: String...) throws -> Bool {
+      try UserLookup(layers: layers).resolve("33", userID: nil, groupID: nil).isListed
+    }
+    try unpack(lower) { below in
+      try unpack(upper) { (above: String) throws in #expect(try isListed(below) && !isListed(below, above)) }
     }
   }
 

@@ -99,10 +99,15 @@ extension CRIContainerConfig {
     (input, inputOnce, terminal) = (container.hasInput, container.closesInputOnce, container.hasTerminal)
     linux.security = Security(container.security, seccompFile: seccompFile)
     linux.security.namespaces = namespaces
-    if let problem = linux.security.setUser(container.security, ofImage: container.image.configuration.user) {
-      let pod = "\(sandbox.metadata.name)_\(sandbox.metadata.namespace)(\(sandbox.metadata.uid))"
-      throw RuntimeError(.invalidConfiguration, "\(problem) (pod: \"\(pod)\", container: \(container.name))")
+    let wanted: ImageUser = try ImageUser(
+      container.image.configuration.user, userID: container.security.userID, groupID: container.security.groupID)
+    try container.checkNonRoot(
+      wanted.user, pod: "\(sandbox.metadata.name)_\(sandbox.metadata.namespace)(\(sandbox.metadata.uid))")
+    switch wanted.user {
+    case .id(let id): linux.security.user.value = id
+    case .name(let name): linux.security.userName = name
     }
+    if case .id(let id)? = wanted.group { linux.security.groupID.value = id }
   }
 }
 
@@ -129,24 +134,6 @@ extension CRIContainerConfig.Security {
     case AppArmorProfile.unconfined?: apparmor.kind = .unconfined
     case let name?: (apparmor.kind, apparmor.reference) = (.localhost, name)
     }
-  }
-
-  /// - Returns: why `runAsNonRoot` refuses the user.
-  fileprivate mutating func setUser(_ security: ContainerConfiguration.Security, ofImage text: String) -> String? {
-    let parts = text.split(separator: ":", omittingEmptySubsequences: false)
-    let groupOfImage = security.userID == nil ? parts.dropFirst().first.flatMap { Int64($0) } : nil
-    if let group = security.groupID ?? groupOfImage { groupID.value = group }
-    // A larger number would wrap around, perhaps to 0.
-    guard let id = security.userID ?? (parts[0].isEmpty ? 0 : Int32(parts[0]).map(Int64.init)), id >= 0 else {
-      userName = String(parts[0])
-      return security.mustNotBeRoot
-        ? "container has runAsNonRoot and image has non-numeric user (\(userName)), cannot verify user is non-root"
-        : nil
-    }
-    user.value = id
-    guard security.mustNotBeRoot, id == 0 else { return nil }
-    return security.userID == nil
-      ? "container has runAsNonRoot and image will run as root" : "container's runAsUser breaks non-root policy"
   }
 }
 

@@ -47,6 +47,8 @@ extension CRIRuntime {
     // The daemon has looked the user up in the image. Before containerd 2.0 only the verbose status has the result.
     let status: CRIContainerStatus? = try? await query("ContainerStatus", CRIIDRequest(verbose: id.rawValue))
     record.user = status?.info.json("info")["runtimeSpec"]["process"].find("user")
+    // A refused container has no record, so the next poll removes it from the daemon.
+    try ImageUser.check(resolved: record.user ?? .null)
     try await save(record, in: owner)
     state.withLock { state in
       state.owners[id] = owner

@@ -60,19 +60,12 @@ extension CrunRuntime {
       configuration.mounts[mount.index].source = mount.part(in: directory).place
       configuration.mounts[mount.index].part = ""
     }
-    let lookup = UserLookup(layers: layers)
+    let lookup = try UserLookup(layers: layers)
     let identity = try lookup.resolve(
       configuration.image.configuration.user, userID: configuration.security.userID,
       groupID: configuration.security.groupID)
-    if configuration.security.mustNotBeRoot, identity.user == 0 {
-      let problem =
-        configuration.security.userID == nil
-        ? "container has runAsNonRoot and image will run as root"
-        : "container's runAsUser breaks non-root policy"
-      let pod = "\(sandbox.name)_\(sandbox.namespace)(\(sandbox.uid))"
-      throw RuntimeError(
-        .invalidConfiguration, "\(problem) (pod: \"\(pod)\", container: \(configuration.name))")
-    }
+    try configuration.checkNonRoot(
+      .id(Int64(identity.user)), pod: "\(sandbox.name)_\(sandbox.namespace)(\(sandbox.uid))")
     var namespaces: [(type: String, path: String)] = []
     if !sandbox.usesHostNetwork {
       namespaces.append(("network", "/proc/\(shim.pid)/ns/net"))
@@ -105,6 +98,7 @@ extension CrunRuntime {
       bundle.imageVolumes = try ImageVolumes.paths(declared: declared, mounts: configuration.mounts)
     }
     let json = try CDIRegistry.inject(configuration, into: bundle.json())
+    try ImageUser.check(resolved: json["process"]["user"])
     do {
       try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
       if let slash = container.logPath.lastIndex(of: "/") {
