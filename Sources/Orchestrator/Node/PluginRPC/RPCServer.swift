@@ -1,5 +1,6 @@
 import Glibc
 import HTTP2
+import Linux
 import NIOCore
 import NIOPosix
 import SwiftProtobuf
@@ -35,7 +36,10 @@ public enum RPCServer {
         }
       }.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true).get()
     }
-    chmod(socket, 0o600)
+    guard chmod(socket, 0o600) == 0 else {
+      defer { listener.close(promise: nil) }
+      throw SystemError("chmod", socket)
+    }
     try await withTaskCancellationHandler {
       try await listener.closeFuture.get()
     } onCancel: {

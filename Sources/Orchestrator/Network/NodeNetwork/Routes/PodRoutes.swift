@@ -121,7 +121,7 @@ struct PodRoutes {
       try socket.delete(name)
       try socket.createVXLAN(
         name, id: NetworkSettings.vxlanID, port: port, local: local, hardwareAddress: node.tunnelHardwareAddress)
-      try? Forwarding.set("ipv6/conf/\(name)/accept_ra", to: 0)
+      try Forwarding.setIfPresent("ipv6/conf/\(name)/accept_ra", to: 0)
       try? Forwarding.set("ipv6/conf/\(name)/disable_ipv6", to: node.podCIDRs.contains(where: \.isV6) ? 0 : 1)
       try files.write(tunnelConfiguration: configuration)
     }

@@ -58,13 +58,13 @@ enum CRIMounts {
   private static func prepare(_ mount: ContainerConfiguration.Mount, at place: String) throws
     -> ContainerConfiguration.Mount
   {
-    let isRecursive = mount.isReadOnly && mount.isReadOnlyBelow && !MountTable.places(below: mount.source).isEmpty
+    let isRecursive = try mount.isReadOnly && mount.isReadOnlyBelow && !MountTable.list(below: mount.source).isEmpty
     let options = mount.options.compactMap { flags[$0] }.reduce(0, |)
     guard !mount.part.isEmpty || options != 0 || isRecursive else { return mount }
     try VolumePart(volume: mount.source, path: mount.part.isEmpty ? "." : mount.part, place: place).mount()
     var result = mount
     result.source = place
-    if isRecursive { for below in MountTable.places(below: place) { try add(1, to: below) } }
+    if isRecursive { for below in try MountTable.list(below: place) { try add(1, to: below) } }
     if options != 0 {
       try add(options | (mount.isReadOnly ? 1 : 0), to: place)
       // The mount is read-only already. With this flag runc would remount it, and so clear the other mount flags.

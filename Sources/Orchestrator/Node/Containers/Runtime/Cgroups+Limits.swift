@@ -77,14 +77,18 @@ extension Cgroups {
 
   /// Gives a running container or pod other limits.
   func limit(_ path: String, to resources: ContainerConfiguration.Resources) throws {
-    // It may never be below the limit of memory alone.
-    func limitSwap(_ bytes: Int64?) {
-      guard let bytes, resources.memoryLimitBytes != nil, let file = swapLimitFile(path) else { return }
-      try? Descriptor(opening: file, O_WRONLY).writeAll(Array("\(bytes)".utf8))
+    guard let bytes: Int64 = resources.memoryLimitBytes, let swapFile: String = swapLimitFile(path) else {
+      return try write(settings(resources, path))
     }
-    limitSwap(-1)
-    defer { limitSwap(resources.memoryLimitBytes) }
-    for (file, value) in settings(resources, path) {
+    // The limit of memory and swap may never be below that of memory alone, so it grows first and shrinks last.
+    let grows: Bool = Disk.readLine(swapFile).flatMap { Int64($0) }.map { $0 < bytes } ?? false
+    if grows { try Disk.setIfPresent(swapFile, to: "\(bytes)") }
+    try write(settings(resources, path))
+    if !grows { try Disk.setIfPresent(swapFile, to: "\(bytes)") }
+  }
+
+  private func write(_ settings: [(file: String, value: String)]) throws {
+    for (file, value) in settings {
       do {
         try Descriptor(opening: Self.root + file, O_WRONLY).writeAll(Array(value.utf8))
       } catch {

@@ -58,16 +58,17 @@ public enum Cgroups: String, Sendable {
 
   /// Has the kernel end all processes of the cgroup where it ends one for lack of memory, as Kubernetes does: the others
   /// would go on with half of a program, which nobody starts again. Version 1 can't do that.
-  func endTogether(_ path: String) {
+  func endTogether(_ path: String) throws(SystemError) {
     guard self == .version2 else { return }
-    _ = try? Descriptor(opening: Self.root + path + "/memory.oom.group", O_WRONLY).writeAll(Array("1".utf8))
+    // There is no such file without the memory controller.
+    try Disk.setIfPresent(Self.root + path + "/memory.oom.group", to: "1")
   }
 
   /// Keeps a container out of the machine's swap, as Kubernetes does: there its limit would not hold.
-  func forbidSwap(_ path: String) {
+  func forbidSwap(_ path: String) throws(SystemError) {
     guard self == .version2 else { return }
     // There is no such file where there is no swap.
-    _ = try? Descriptor(opening: Self.root + path + "/memory.swap.max", O_WRONLY).writeAll(Array("0".utf8))
+    try Disk.setIfPresent(Self.root + path + "/memory.swap.max", to: "0")
   }
 
   /// Kills every process in the cgroup and those below it. The last resort, where no shim is left to ask.

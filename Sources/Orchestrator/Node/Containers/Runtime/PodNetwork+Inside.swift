@@ -30,7 +30,9 @@ extension PodNetwork {
     guard let index = RouteSocket.index(of: "eth0") else { throw SystemError("find link", "eth0", number: ENODEV) }
     var socket = try RouteSocket()
     // A neighbour must not make itself the pod's router, and the node knows that the addresses are unique.
-    for name in ["accept_ra", "accept_redirects", "accept_dad"] { try? Forwarding.set("ipv6/conf/eth0/\(name)", to: 0) }
+    for name in ["accept_ra", "accept_redirects", "accept_dad"] {
+      try Forwarding.setIfPresent("ipv6/conf/eth0/\(name)", to: 0)
+    }
     // Use a host prefix, not the pod CIDR, so that even traffic to neighbouring pods goes through the node. Replies
     // must pass the node too, so that it can restore a Service's address in them.
     try socket.addAddress(address, prefixLength: address.bitWidth, to: index)

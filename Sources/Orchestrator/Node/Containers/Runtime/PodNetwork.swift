@@ -201,7 +201,7 @@ public final class PodNetwork: Sendable {
     }
     // No pod is the node's router, and none has the bridge's address.
     for name in ["accept_ra", "accept_dad"] + (settings.blocks.contains(where: \.isV6) ? ["disable_ipv6"] : []) {
-      try? Forwarding.set("ipv6/conf/\(settings.bridge)/\(name)", to: 0)
+      try Forwarding.setIfPresent("ipv6/conf/\(settings.bridge)/\(name)", to: 0)
     }
     try socket.setUp(index)
     for block in settings.blocks { try socket.addAddress(block[1], prefixLength: block.prefixLength, to: index) }

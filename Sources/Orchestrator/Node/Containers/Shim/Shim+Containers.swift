@@ -68,12 +68,16 @@ extension Shim {
   }
 
   /// Locks a layer until the shim ends: so long no node that shares the images removes it.
-  mutating func hold(_ layer: String) {
+  mutating func hold(_ layer: String) throws(SystemError) {
     let path: String = "\(record.layersDirectory)/\(layer)"
     // By inode: a repair puts another directory under the layer's name.
     var info: stat = stat()
-    guard stat(path, &info) == 0, heldLayers.insert(info.st_ino).inserted else { return }
-    flock(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), LOCK_SH)
+    guard stat(path, &info) == 0 else { throw SystemError("stat", path) }
+    if heldLayers.contains(info.st_ino) { return }
+    let lock: Descriptor = try Descriptor(opening: path, O_RDONLY | O_DIRECTORY)
+    guard flock(lock.number, LOCK_SH) == 0 else { throw SystemError("lock", path) }
+    heldLayers.insert(info.st_ino)
+    _ = lock.release()
   }
 
   private mutating func launch(
@@ -130,8 +134,8 @@ extension Shim {
     }
     let created = if let users { try users.withBundle(directory, create) } else { create() }
     guard created == 0 else { throw Self.failure("create", created, errors) }
-    self.record.cgroups.endTogether(record.cgroupPath)
-    self.record.cgroups.forbidSwap(record.cgroupPath)
+    try self.record.cgroups.endTogether(record.cgroupPath)
+    try self.record.cgroups.forbidSwap(record.cgroupPath)
     self.record.cgroups.limitHugePageReservations(record.cgroupPath)
     if record.hasTerminal {
       // crun has sent it before it ended.
@@ -196,7 +200,7 @@ extension Shim {
     for layer in stack.reversed() where !layers.contains(layer) { layers.append(layer) }
     for (number, layer) in layers.enumerated() {
       let path = "\(self.record.layersDirectory)/\(layer)"
-      hold(layer)
+      try hold(layer)
       guard symlink(path, "\(links)/\(number)") == 0 else {
         throw SystemError("link", layer)
       }

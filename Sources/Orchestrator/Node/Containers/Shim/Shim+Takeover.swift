@@ -98,7 +98,8 @@ extension Shim {
     guard let identity = ProcessIdentity(file: SandboxFiles.process(files)), let process = identity.open() else {
       throw RuntimeError(.notFound, "the container exited while it had no shim; its exit code is not known")
     }
-    for layer in container.layers + container.imageMounts.flatMap(\.layers) { hold(layer) }
+    // A lock that fails is no reason to end a running container.
+    for layer in container.layers + container.imageMounts.flatMap(\.layers) { try? hold(layer) }
     let pipes = (0..<2).map { open(SandboxFiles.pipe(files, $0), O_RDONLY | O_NONBLOCK | O_CLOEXEC) }
     containers[id] = RunningContainer(
       pid: identity.pid, process: process, pipes: pipes, input: -1, terminal: -1, startedAt: since, record: container,

@@ -44,7 +44,7 @@ extension Agent {
       if !Disk.exists("/proc/sys/net/bridge") { try? SystemProgram("modprobe").run(["br_netfilter"]) }
       for range in services {
         try Forwarding.enable(isV6: range.isV6)
-        try? Forwarding.set("bridge/bridge-nf-call-\(range.isV6 ? "ip6" : "ip")tables", to: 1)
+        try Forwarding.setIfPresent("bridge/bridge-nf-call-\(range.isV6 ? "ip6" : "ip")tables", to: 1)
       }
     }
     await checkPlugins()
