@@ -1,3 +1,4 @@
+import Glibc
 import Images
 import KubeAPI
 import Linux
@@ -17,6 +18,15 @@ struct PullRecordTests {
       return ["metadata": ["uid": Value(uid)], "data": [".dockercfg": Value(Base64.encode(document.json))]]
     }
     return PullRecords.Keys(for: reference, secrets: secrets)
+  }
+
+  @Test func `unreadable records admit nobody`() {
+    let byID = keys([:], for: "\(new.id)")
+    var nameless = new
+    nameless.names = []
+    #expect(records.allows(keys([:]), toUse: new) && records.allows(byID, toUse: nameless))
+    #expect(symlink("pulls", folder.path + "/pulls") == 0)
+    #expect(!records.allows(keys([:]), toUse: new) && !records.allows(byID, toUse: nameless))
   }
 
   @Test func `an image needs all that its pull had`() throws {

@@ -101,6 +101,20 @@ struct StaticPodTests {
     #expect(problems["\(folder)/b.yaml"] == "another manifest already defines pod default/web-n")
   }
 
+  @Test func `an unreadable directory keeps its pods, and an absent one has none`() throws {
+    let folder = TestFolder()
+    let (link, path) = (folder.path + "/link", folder.path + "/link/pods")
+    try #require(symlink(".", link) == 0 && mkdir(path, 0o700) == 0)
+    try text.write(toFile: path + "/a.yaml", atomically: true, encoding: .utf8)
+    let first = StaticManifest.read(path, nodeName: "n", seenAt: now)
+    try #require(unlink(link) == 0 && symlink("link", link) == 0)
+    let second = StaticManifest.read(path, nodeName: "n", seenAt: now, previous: first)
+    #expect(second.pods.map(\.key) == ["default/web-n"] && second.isUnreadable && second.problems[path] != nil)
+    unlink(link)
+    #expect(StaticManifest.read(path, nodeName: "n", seenAt: now, previous: second).pods.isEmpty)
+    withExtendedLifetime(folder) {}
+  }
+
   @Test("every document is a pod, and a file that is being written, empty or broken keeps its pods")
   func rewriting() throws {
     let folder = TestFolder()

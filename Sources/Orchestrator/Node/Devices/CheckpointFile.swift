@@ -11,7 +11,7 @@ struct CheckpointFile {
 
   /// Nil if there is no file.
   func read() throws -> Value? {
-    guard Disk.exists(path) else { return nil }
+    guard try Disk.isPresent(path) else { return nil }
     return try Value(json: Disk.read(path, limit: DeviceManager.Limits.checkpointBytes))
   }
 

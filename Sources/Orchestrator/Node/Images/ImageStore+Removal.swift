@@ -74,8 +74,8 @@ extension ImageStore {
   }
 
   /// Descriptors of the manifests that running pulls and imports hold.
-  private func arrivingImages() -> [Value] {
-    Disk.names(in: root + "/blobs/sha256").compactMap { Digest("sha256:" + $0) }
+  private func arrivingImages() throws -> [Value] {
+    try Disk.list(root + "/blobs/sha256").compactMap { Digest("sha256:" + $0) }
       .filter { !isFree(blobPath($0)) }
       .map { ["digest": Value("\($0)")] }
   }

@@ -51,9 +51,10 @@ public struct PullRecords: Sendable {
       files = [path(repository)]
     } else {
       // The pod names the image by its id, and the image may have lost its name.
-      files += allFiles.filter { grants(in: $0).contains { $0["image"] == id } }
+      guard let all: [String] = try? allFiles() else { return false }
+      files += all.filter { file in (try? Disk.readJSON(file))?.elements.contains { $0["image"] == id } ?? true }
     }
-    return files.filter(Disk.exists).allSatisfy { file in
+    return files.filter(Disk.mayExist).allSatisfy { file in
       grants(in: file).contains { $0["image"] == id && held.isSuperset(of: $0["keys"].strings) }
     }
   }
@@ -69,14 +70,14 @@ public struct PullRecords: Sendable {
     try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
     try change(repository) { grants in
       removeUnusedFiles(stored, now: now)
-      guard !Disk.exists(path(repository)) else { return }
+      guard !Disk.mayExist(path(repository)) else { return }
       grants = stored.filter { $0.repositories.contains(repository) }.map { Self.grant($0, []) }
     }
   }
 
   /// Notes that the registry has given an image to a pod with these keys.
   public func notePull(of image: Image, with keys: Keys) throws {
-    guard let repository: String = keys.repository, Disk.exists(path(repository)) else { return }
+    guard let repository: String = keys.repository, Disk.mayExist(path(repository)) else { return }
     let new: [Value] = [Self.grant(image, keys.credentials), Self.grant(image, keys.secrets)]
     if new.allSatisfy(grants(in: path(repository)).contains) { return }
     try change(repository) { grants in
@@ -88,7 +89,10 @@ public struct PullRecords: Sendable {
     ["image": Value(image.id.hex), "keys": Value(keys.sorted())]
   }
 
-  private var allFiles: [String] { Disk.names(in: directory).map { "\(directory)/\($0)" } }
+  private func allFiles() throws -> [String] {
+    // A name with a dot is a write in progress.
+    try Disk.list(directory).filter { !$0.contains(".") }.map { "\(directory)/\($0)" }
+  }
   private func path(_ repository: String) -> String { "\(directory)/\(Digest(of: Array(repository.utf8)).hex)" }
   private func grants(in file: String) -> [Value] { (try? Disk.readJSON(file))?.elements ?? [] }
 
@@ -103,7 +107,7 @@ public struct PullRecords: Sendable {
   }
 
   private func removeUnusedFiles(_ stored: [Image], now: Timestamp) {
-    for file in Set(allFiles).subtracting(stored.flatMap(\.repositories).map(path)) {
+    for file in Set((try? allFiles()) ?? []).subtracting(stored.flatMap(\.repositories).map(path)) {
       var info: stat = stat()
       guard stat(file, &info) == 0, info.st_size <= "[]".utf8.count else { continue }
       if Int(now.secondsSinceEpoch) - info.st_mtim.tv_sec > Limits.unusedSeconds { unlink(file) }

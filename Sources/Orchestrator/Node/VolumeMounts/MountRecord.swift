@@ -149,7 +149,7 @@ struct MountRecord: Sendable, Equatable {
     isReady = value["ready"] == true
   }
 
-  static func files(in directory: String) -> [String] {
-    Disk.names(in: directory).filter { $0.hasSuffix(".json") }.map { "\(directory)/\($0)" }
+  static func files(in directory: String) throws -> [String] {
+    try Disk.list(directory).filter { $0.hasSuffix(".json") }.map { "\(directory)/\($0)" }
   }
 }

@@ -107,8 +107,8 @@ public actor VolumeManager {
   /// Loads the mount records of the previous agent. Call it before any other method.
   ///
   /// - Returns: the uids of the pods that have mounts.
-  public func recover() -> Set<String> {
-    for file in MountRecord.files(in: records) {
+  public func recover() throws -> Set<String> {
+    for file in try MountRecord.files(in: records) {
       do {
         let mount = Mount(try MountRecord(file: file))
         mount.wasMounted = MountTable.isMountPoint(mount.record.target)
@@ -124,12 +124,16 @@ public actor VolumeManager {
 
   /// The uids of the pods that have mounts, while no agent runs.
   public static func pods(records: String) -> Set<String> {
-    Set(MountRecord.files(in: records).compactMap { try? MountRecord(file: $0).podUID })
+    Set(readableRecords(in: records).map(\.podUID))
+  }
+
+  private static func readableRecords(in directory: String) -> [MountRecord] {
+    ((try? MountRecord.files(in: directory)) ?? []).compactMap { try? MountRecord(file: $0) }
   }
 
   /// Unmounts without the drivers, as a reboot does. The records stay for the next agent.
   public static func detachAll(records: String) async {
-    let found = MountRecord.files(in: records).compactMap { try? MountRecord(file: $0) }
+    let found: [MountRecord] = readableRecords(in: records)
     await detachMounts(at: found.map(\.target) + Set(found.filter(\.mayBeStaged).map(\.staging)))
   }
 

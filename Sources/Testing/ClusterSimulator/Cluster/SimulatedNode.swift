@@ -48,7 +48,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
     settings.eviction.transitionPeriod = .seconds(20)
     let agent = Agent(settings, client: try client(), runtime: runtime, logger: cluster.story.log)
     runtime.recover()
-    await agent.recoverVolumes()
+    try await agent.recoverVolumes()
     try await startDeviceDriver(for: agent)
     Task {
       let plugin = PluginInfo(name: StorageDriver.name, endpoint: "", versions: ["1.0.0"])

@@ -51,7 +51,10 @@ actor CNINetwork {
 
   func recover(running: Set<SandboxID>) async {
     for id in Disk.names(in: directory).map(SandboxID.init) {
-      attachments[id] = id.rawValue.contains(".") ? nil : try? Disk.readJSON(file(id))
+      do { attachments[id] = id.rawValue.contains(".") ? nil : try Disk.readRecord(file(id)) } catch {
+        logger.warning("cannot read the record of a pod's network: {error}", metadata: ["error": "\(error)"])
+        continue
+      }
       if attachments[id] == nil { unlink(file(id)) }
     }
     released = Set(attachments.keys).subtracting(running)

@@ -19,7 +19,7 @@ public struct CRIRegistration: Sendable, Equatable {
 
   public init?(in root: String) throws {
     let path = Self.path(root)
-    guard Disk.exists(path) else { return nil }
+    guard try Disk.isPresent(path) else { return nil }
     guard let value = try? Disk.readJSON(path), let socket = value["socket"].string else {
       throw RuntimeError(.system, "cannot read the container runtime's socket from \(path)")
     }
@@ -44,11 +44,11 @@ public struct CRIRegistration: Sendable, Equatable {
 
 extension RuntimeSettings {
   /// The sandboxes that either runtime has not cleaned up yet. Needs neither of them.
-  public func unfinishedSandboxes() -> [(podUID: String, isRunning: Bool)] {
-    Disk.names(in: root + "/sandboxes").compactMap { name in
+  public func unfinishedSandboxes() throws -> [(podUID: String, isRunning: Bool)] {
+    try Disk.list(root + "/sandboxes").compactMap { name in
       let directory = "\(root)/sandboxes/\(name)"
-      guard [SandboxFiles.shim(directory), SandboxFiles.request(directory)].contains(where: Disk.exists),
-        let uid = (try? Disk.readJSON(SandboxFiles.record(directory)))?["uid"].string
+      guard [SandboxFiles.shim(directory), SandboxFiles.request(directory)].contains(where: Disk.mayExist),
+        let uid = try Disk.readRecord(SandboxFiles.record(directory))?["uid"].string
       else { return nil }
       let files = [SandboxFiles.shim(directory), SandboxFiles.holder(directory), SandboxFiles.process(directory)]
         .filter(Disk.exists)

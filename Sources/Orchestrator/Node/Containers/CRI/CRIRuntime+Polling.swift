@@ -16,7 +16,7 @@ extension CRIRuntime {
   public func recover() async throws {
     let found = try await Disk.onThread { [self] in
       try state.withLock { $0.registration }.write(in: settings.root)
-      return Disk.names(in: settings.root + "/sandboxes").compactMap { load(SandboxID(rawValue: $0)) }
+      return try Disk.list(settings.root + "/sandboxes").compactMap { try load(SandboxID(rawValue: $0)) }
     }
     for sandbox in found.sorted(by: { $0.record.createdAt < $1.record.createdAt }) {
       state.withLock { state in
@@ -49,23 +49,24 @@ extension CRIRuntime {
     await poller?.value
   }
 
-  private func load(_ id: SandboxID) -> Sandbox? {
+  private func load(_ id: SandboxID) throws -> Sandbox? {
     let directory = directory(id)
-    guard let record = (try? Disk.readJSON(SandboxFiles.record(directory))).flatMap({ SandboxRecord($0) }) else {
+    guard let record = try Disk.readRecord(SandboxFiles.record(directory)).flatMap({ SandboxRecord($0) }) else {
       // A later poll removes the sandbox from the daemon, if the daemon still has it.
       try? removeFiles(of: id)
       return nil
     }
     var sandbox = Sandbox(record: record)
-    sandbox.request = try? CRIRunSandbox(serializedBytes: Disk.read(SandboxFiles.request(directory)))
+    sandbox.request = try Disk.readUnlessLost(SandboxFiles.request(directory))
+      .flatMap { try? CRIRunSandbox(serializedBytes: $0) }
     sandbox.process = ProcessIdentity(file: SandboxFiles.process(directory))
     let hasEnded = Disk.exists(SandboxFiles.process(directory)) && sandbox.process?.isAlive != true
     sandbox.isReady = sandbox.request != nil && !hasEnded
     let fits = record.usesHostNetwork || sandbox.isOnBridge == (network != nil) && network?.fits(record) != false
     sandbox.isLost = hasEnded || !fits && !isCleaningUp
-    for name in Disk.names(in: directory + "/containers") {
+    for name in try Disk.list(directory + "/containers") {
       let own = SandboxFiles.container(directory, ContainerID(rawValue: name))
-      guard let record = (try? Disk.readJSON(own + "/container.json")).flatMap({ ContainerRecord($0) }) else {
+      guard let record = try Disk.readRecord(own + "/container.json").flatMap({ ContainerRecord($0) }) else {
         continue
       }
       var container = Container(record: record, state: ContainerState(in: own, record))

@@ -17,16 +17,12 @@ extension CrunRuntime {
   /// Finds the sandboxes of an earlier run: those whose processes live go on, the others are recorded as
   /// lost and cleaned up. Call once, before anything else.
   public func recover() async throws {
-    let names = try await blocking { [sandboxesDirectory] in Disk.names(in: sandboxesDirectory) }
+    let names = try await blocking { [sandboxesDirectory] in try Disk.list(sandboxesDirectory) }
     for name in names {
       let id = SandboxID(rawValue: name)
       let directory = directory(id)
       await restoreRecords(in: directory)
-      guard
-        let record = (try? Disk.readJSON(SandboxFiles.record(directory))).flatMap({
-          SandboxRecord($0)
-        })
-      else {
+      guard let record = try Disk.readRecord(SandboxFiles.record(directory)).flatMap({ SandboxRecord($0) }) else {
         // The agent died while it prepared the directory, or the record is damaged. Nothing may run on without one.
         if let shim = try? await ShimClient.connect(directory: directory, group: group, onEvent: { _, _ in }, onEnd: {})
         {
@@ -37,15 +33,13 @@ extension CrunRuntime {
         continue
       }
       // One that has ended has left nothing but its records, and its address may be another's by now.
-      let hasEnded = !Disk.exists(SandboxFiles.shim(directory))
+      let hasEnded = !Disk.mayExist(SandboxFiles.shim(directory))
       if !hasEnded, let address = record.address { network?.reserve(address) }
       var sandbox = Sandbox(record: record, isReady: false)
       sandbox.shim = ProcessIdentity(file: SandboxFiles.shim(directory))
-      for name in Disk.names(in: directory + "/containers") {
+      for name in try Disk.list(directory + "/containers") {
         let own = SandboxFiles.container(directory, ContainerID(rawValue: name))
-        if let container = (try? Disk.readJSON(own + "/container.json")).flatMap({
-          ContainerRecord($0)
-        }) {
+        if let container = try Disk.readRecord(own + "/container.json").flatMap({ ContainerRecord($0) }) {
           var last = ContainerState(in: own, container)
           // Its end may not have been written, on a full disk say.
           if hasEnded { last = lastState(id, container.id, last) }
@@ -263,7 +257,8 @@ extension CrunRuntime {
       }
       let usesPlugins = settings.cni != nil && configuration.network == .pod
       let connected = usesPlugins ? try await attachByPlugins(record, configuration, shim: started) : record
-      unlink(SandboxFiles.unfinished(directory(id)))
+      // The next agent would end a sandbox that still has this mark.
+      try Disk.removeTree(SandboxFiles.unfinished(directory(id)))
       state.withLock { $0.add(Sandbox(record: connected, isReady: true, client: client, shim: started), as: id) }
       return id
     } catch {

@@ -405,7 +405,7 @@ struct ContainerState: Sendable, Equatable {
   init(in directory: String, _ record: ContainerRecord) {
     if let written = (try? Disk.readJSON(SandboxFiles.status(directory))).flatMap({ ContainerState($0) }) {
       self = written
-    } else if Disk.exists(SandboxFiles.status(directory)) || Disk.exists(SandboxFiles.process(directory)) {
+    } else if Disk.mayExist(SandboxFiles.status(directory)) || Disk.mayExist(SandboxFiles.process(directory)) {
       self.init(state: .running(since: record.createdAt))
     } else {
       self = .created

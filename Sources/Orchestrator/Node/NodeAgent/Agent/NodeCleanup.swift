@@ -27,7 +27,7 @@ public enum NodeCleanup {
     if geteuid() != 0, access(settings.root, F_OK) != 0, errno == ENOENT { return }
     var lock: AgentLock?
     var sandboxes: [SandboxID] = []
-    if geteuid() != 0 || Disk.exists(settings.root) {
+    if geteuid() != 0 || Disk.mayExist(settings.root) {
       let runtime = try RuntimeChoice.recorded(settings, logger: logger)
       do {
         lock = try await AgentLock(directory: directory)

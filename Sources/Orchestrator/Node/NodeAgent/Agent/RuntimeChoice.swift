@@ -20,7 +20,7 @@ public enum RuntimeChoice {
     if earlier.map({ Disk.realPath($0) ?? $0 }) != socket.map({ Disk.realPath($0) ?? $0 }), Disk.exists(settings.root) {
       let lock = try await AgentLock(directory: agent.directory)
       defer { withExtendedLifetime(lock) {} }
-      let sandboxes = settings.unfinishedSandboxes()
+      let sandboxes = try settings.unfinishedSandboxes()
       let change = "from \(earlier ?? "the embedded runtime") to \(socket ?? "the embedded runtime")"
       try await checkDrained(Set(sandboxes.filter(\.isRunning).map(\.podUID)), agent.nodeName, change, client)
       if earlier != nil || !sandboxes.isEmpty {
@@ -30,7 +30,7 @@ public enum RuntimeChoice {
         await old.stopAllPods(grace: agent.shutdownGrace)
         await old.shutDown()
       }
-      guard settings.unfinishedSandboxes().isEmpty else {
+      guard try settings.unfinishedSandboxes().isEmpty else {
         throw RuntimeError(.system, "cannot change the container runtime \(change): some pods could not be stopped")
       }
       CRIRegistration.remove(in: settings.root)

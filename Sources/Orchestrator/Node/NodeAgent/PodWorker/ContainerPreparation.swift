@@ -241,7 +241,7 @@ struct ContainerPreparation: Sendable {
         try mount["subPathExpr"].string.map { try Self.expandPath($0, environment) } ?? mount["subPath"].string
       var part = ""
       if let subPath, !subPath.isEmpty { (source, part) = try Self.resolve(subPath, in: source) }
-      let options = PodVolumes.mountOptions(of: paths.volume(pod.uid, name))
+      let options = try PodVolumes.mountOptions(of: paths.volume(pod.uid, name))
       let isPublished: Bool = ["configMap", "secret", "projected", "downwardAPI"].contains(where: volume.has)
       if isPublished { published.insert(source) }
       var result = ContainerConfiguration.Mount(
@@ -268,7 +268,7 @@ struct ContainerPreparation: Sendable {
       guard let parent, mounts[parent].part.isEmpty, volumes.contains(mounts[parent].source) else { continue }
       let names: [String] = [mounts[parent].source] + target.dropFirst(targets[parent].count)
       let place: String = names.joined(separator: "/")
-      guard Disk.kind(place) == nil else { continue }
+      guard try Disk.kindIfPresent(place) == nil else { continue }
       let source: String = mount.part.isEmpty ? mount.source : "\(mount.source)/\(mount.part)"
       let isFile: Bool = mount.image == nil && Disk.type(source).map { $0 != S_IFDIR } == true
       try Disk.makeDirectories(names.dropLast(isFile ? 1 : 0).joined(separator: "/"))

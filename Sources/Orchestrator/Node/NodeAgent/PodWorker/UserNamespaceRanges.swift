@@ -12,11 +12,21 @@ enum UserNamespaceRanges {
   /// Blocks.
   static func allocate(for uid: String, paths: PodPaths) throws -> SandboxConfiguration.UserNamespace {
     func file(_ uid: String) -> String { paths.pod(uid) + "/first-host-id" }
-    func recorded(_ uid: String) -> UInt32? { Disk.readLine(file(uid)).flatMap { UInt32($0) } }
+    func text(_ path: String) throws -> String? {
+      try Disk.ifPresent(Disk.read(path)).map { String(decoding: $0, as: UTF8.self).trimmingSpace }
+    }
+    func recorded(_ owner: String) throws -> UInt32? {
+      guard let text: String = try text(file(owner)) else { return nil }
+      // A pod whose own record is damaged gets a new range. Another pod may still run with the ids of its record.
+      guard UInt32(text) != nil || owner == uid else {
+        throw RuntimeError(.system, "\(file(owner)) is damaged, so no ids are known to be free: delete that pod")
+      }
+      return UInt32(text)
+    }
     return try lock.withLock { _ in
-      if let first = recorded(uid) { return .init(firstHostID: first) }
-      let lists = ["/etc/subuid", "/etc/subgid"].map { String(decoding: (try? Disk.read($0)) ?? [], as: UTF8.self) }
-      let taken = Set(Disk.names(in: paths.pods).compactMap(recorded))
+      if let first = try recorded(uid) { return .init(firstHostID: first) }
+      let lists: [String] = try ["/etc/subuid", "/etc/subgid"].compactMap(text)
+      let taken = Set(try Disk.list(paths.pods).compactMap(recorded))
       guard let first = firstFree(taken: taken, subordinateIDs: lists.joined(separator: "\n")) else {
         throw RuntimeError(.unavailable, "no ids are free for a user namespace: check kubelet's range in /etc/subuid")
       }

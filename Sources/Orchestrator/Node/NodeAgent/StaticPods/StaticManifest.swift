@@ -135,6 +135,8 @@ struct StaticManifest: Sendable {
     var problems: [String: String] = [:]
     /// Whether a program has one of the files open for writing.
     var isUnfinished: Bool = false
+    /// Whether the directory could not be listed, so that it may hold further pods.
+    var isUnreadable: Bool = false
   }
 
   /// Reads a manifest, or all in a directory whose names don't begin with a dot, in the order of their names.
@@ -142,9 +144,13 @@ struct StaticManifest: Sendable {
   /// - Parameter previous: a file that is being written, is empty or has a fault keeps the pods that it had then.
   static func read(_ path: String, nodeName: String, seenAt: Timestamp, previous: Reading = Reading()) -> Reading {
     var files = [path]
-    if Disk.kind(path) == .directory {
-      files = Disk.names(in: path).filter { !$0.hasPrefix(".") }.sorted().map { "\(path)/\($0)" }
-        .filter { Disk.kind($0) != .directory }
+    do throws(SystemError) {
+      if try Disk.kindIfPresent(path) == .directory {
+        files = try Disk.list(path).filter { !$0.hasPrefix(".") }.map { "\(path)/\($0)" }
+          .filter { Disk.kind($0) != .directory }
+      }
+    } catch {
+      return Reading(pods: previous.pods, files: previous.files, problems: [path: "\(error)"], isUnreadable: true)
     }
     var reading = Reading()
     for (index, file) in files.enumerated() {

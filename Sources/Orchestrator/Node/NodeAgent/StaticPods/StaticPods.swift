@@ -55,8 +55,11 @@ actor StaticPods {
   }
 
   /// The uids of the pods that files describe.
-  func uids() -> Set<String> {
+  ///
+  /// The caller removes all other pods, so this waits until `run` has been able to list the directory, as kubelet does.
+  func uids() async -> Set<String> {
     if !hasRead { read() }
+    while reading.isUnreadable, (try? await Task.pause(for: interval)) != nil {}
     return Set(wanted.map(\.uid)).union(entries.values.map(\.manifest.uid))
   }
 

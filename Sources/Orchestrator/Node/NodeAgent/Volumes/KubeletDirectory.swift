@@ -47,14 +47,14 @@ public struct KubeletDirectory: Sendable {
     try Disk.makeDirectories(directory)
     // Several nodes of a machine may start at once.
     let lock = try Descriptor(opening: directory, O_RDONLY | O_DIRECTORY)
-    flock(lock.number, LOCK_EX)
+    try lock.lockExclusively(directory)
     defer { flock(lock.number, LOCK_UN) }
     path = directory
     isSubstitute = false
     let link = directory + Self.ownerLink
     if let other = Disk.target(ofLink: link) {
       if other == owner { return }
-      if Disk.exists(other) { throw StartFailure("\(directory) belongs to the node in \(other)") }
+      if Disk.mayExist(other) { throw StartFailure("\(directory) belongs to the node in \(other)") }
     }
     if isUsedByKubelet { throw StartFailure("\(directory) belongs to a kubelet") }
     try Disk.makeDirectories(owner)
@@ -63,7 +63,7 @@ public struct KubeletDirectory: Sendable {
   }
 
   /// Every kubelet writes this file at its start.
-  private var isUsedByKubelet: Bool { Disk.exists(path + "/cpu_manager_state") }
+  private var isUsedByKubelet: Bool { Disk.mayExist(path + "/cpu_manager_state") }
 
   /// Removes the folders of unknown pods, whose mounts remain when a data directory is deleted without a cleanup.
   func removePodFolders(except known: Set<String>) {
@@ -75,7 +75,7 @@ public struct KubeletDirectory: Sendable {
   /// Leaves the standard directory to the next node, unless volumes are still set up in it.
   static func release(by dataDirectory: String) {
     guard let owner = Disk.target(ofLink: standard + ownerLink), owner == Disk.realPath(dataDirectory),
-      Disk.names(in: standard + "/pods").isEmpty
+      (try? Disk.list(standard + "/pods")) == []
     else { return }
     unlink(standard + ownerLink)
     for folder in (folders + ["device-plugins", "pod-resources"]).map({ "\(standard)/\($0)" }) {

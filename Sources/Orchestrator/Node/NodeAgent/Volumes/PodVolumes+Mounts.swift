@@ -32,7 +32,8 @@ extension PodVolumes {
 
   func link(_ name: String, of pod: PodManifest, to path: String, options: [String]) throws {
     let (link, options) = (paths.volume(pod.uid, name), Self.restrictions(among: options))
-    if options != Self.mountOptions(of: link) { try Disk.write(Value(options), to: link + Self.optionsSuffix) }
+    // An unreadable file is written again.
+    if options != (try? Self.mountOptions(of: link)) { try Disk.write(Value(options), to: link + Self.optionsSuffix) }
     if Disk.target(ofLink: link) == path { return }
     unlink(link)
     guard symlink(path, link) == 0 else { throw SystemError("symlink", link) }
@@ -50,7 +51,7 @@ extension PodVolumes {
       let target = device["devicePath"].string ?? ""
       guard target.hasPrefix("/") else { throw PreparationError("devicePath \"\(target)\" must be absolute") }
       return .init(
-        hostPath: path, containerPath: target, permissions: mountOptions(of: link).contains("ro") ? "r" : "rwm")
+        hostPath: path, containerPath: target, permissions: try mountOptions(of: link).contains("ro") ? "r" : "rwm")
     }
   }
 }

@@ -24,9 +24,9 @@ extension PodVolumes {
       let output: Descriptor = try Descriptor(opening: target, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, mode: 0o600)
       guard fchmod(output.number, file.mode) == 0 else { throw SystemError("chmod", target) }
       try output.writeAll(file.content)
-      if group != nil || file.owner != nil { chown(target, file.owner ?? 0, group ?? 0) }
+      if group != nil || file.owner != nil { try Disk.checkChown(chown(target, file.owner ?? 0, group ?? 0), target) }
       // Nobody writes here. Source: Kubernetes, `fsGroup` of volumes that are only read.
-      if group != nil { chmod(target, file.mode | 0o440) }
+      if group != nil, chmod(target, file.mode | 0o440) != 0 { throw SystemError("chmod", target) }
     }
     try Disk.makeDirectories(directory, mode: 0o755)
     let names: Set<String> = files.topNames

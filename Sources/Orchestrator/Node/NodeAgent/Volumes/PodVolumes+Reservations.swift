@@ -14,8 +14,8 @@ extension PodVolumes {
   /// - Parameter isInUse: the pod has the volume already, perhaps from a release that made no reservations.
   func reserve(claimUID: String, for pod: PodManifest, isInUse: Bool) throws {
     try Self.reserving.withLock { _ in
-      let others = Disk.names(in: paths.pods).filter { $0 != pod.uid }
-      if !isInUse, others.contains(where: { Disk.exists("\(reservations($0))/\(claimUID)") }) {
+      let others = try Disk.list(paths.pods).filter { $0 != pod.uid }
+      if !isInUse, try others.contains(where: { try Disk.isPresent("\(reservations($0))/\(claimUID)") }) {
         throw PreparationError(VolumeManager.takenMessage)
       }
       try Disk.makeDirectories("\(reservations(pod.uid))/\(claimUID)", mode: 0o700)

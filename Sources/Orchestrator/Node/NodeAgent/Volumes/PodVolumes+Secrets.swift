@@ -43,7 +43,7 @@ extension PodVolumes {
   /// Empties the directories that the sandbox's mounts cover. Earlier releases kept the content there.
   func removeSecretsFromDisk(_ pod: PodManifest) throws(SystemError) {
     for volume in secretVolumes(pod) {
-      for name in Disk.names(in: volume.path) { try Disk.removeTree("\(volume.path)/\(name)") }
+      for name in try Disk.list(volume.path) { try Disk.removeTree("\(volume.path)/\(name)") }
     }
   }
 }

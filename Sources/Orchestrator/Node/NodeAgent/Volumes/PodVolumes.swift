@@ -200,14 +200,17 @@ struct PodVolumes: Sendable {
   }
 
   private func emptyDirectory(at path: String, _ pod: PodManifest) throws(SystemError) {
-    if Disk.exists(path) { return }
+    if try Disk.isPresent(path) { return }
     try Disk.makeDirectories(path, mode: 0o777)
-    if let group = fsGroup(pod) {
+    let group: UInt32? = fsGroup(pod)
+    do throws(SystemError) {
+      if let group { try Disk.checkChown(chown(path, 0, group), path) }
       // New files inherit the group.
-      chown(path, 0, group)
-      chmod(path, 0o2777)
-    } else {
-      chmod(path, 0o777)
+      guard chmod(path, group == nil ? 0o777 : 0o2777) == 0 else { throw SystemError("chmod", path) }
+    } catch {
+      // The next attempt would take the directory for a finished one.
+      rmdir(path)
+      throw error
     }
   }
 
@@ -278,8 +281,11 @@ struct PodVolumes: Sendable {
   }
 
   /// The restrictions with which containers mount the claim that a pod's volume leads to.
-  static func mountOptions(of volume: String) -> [String] {
-    (try? Disk.readJSON(volume + optionsSuffix))?.strings ?? []
+  static func mountOptions(of volume: String) throws -> [String] {
+    let path: String = volume + optionsSuffix
+    guard let bytes: [UInt8] = try Disk.ifPresent(Disk.read(path)) else { return [] }
+    guard let options: Value = try? Value(json: bytes) else { throw PreparationError("\(path) is damaged") }
+    return options.strings
   }
 
   private func isOnlyRead(_ name: String, _ pod: PodManifest) -> Bool {
@@ -299,7 +305,7 @@ struct PodVolumes: Sendable {
     }
     let kind = source["type"].string ?? ""
     let found = Disk.type(path)
-    let exists = found != nil
+    let exists: Bool = try Disk.isPresent(path)
     func check(_ type: mode_t, _ words: String) throws {
       guard found == type else {
         throw PreparationError("hostPath type check failed: \(path) is not a \(words)")
