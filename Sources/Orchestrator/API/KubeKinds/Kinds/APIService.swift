@@ -6,7 +6,7 @@ import KubeSchema
 struct APIServiceStrategy: ResourceStrategy {
   let hasStatus = true
   let allowsUnconditionalUpdate = false
-  var metadataFixedInStatus: [String] { Self.ownMetadata }
+  var metadataFixedInStatus: [String] { Self.ownMetadata.filter { $0 != "deletionTimestamp" } }
 
   func prepareForCreate(_ object: inout Value) {
     object["status"] = [:]
@@ -18,7 +18,7 @@ struct APIServiceStrategy: ResourceStrategy {
 
   /// The core group's is called `v1.`, which no other name looks like.
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] {
-    name.contains("/") || name.contains("%") ? ["may not contain '/' or '%'"] : []
+    Names.pathSegmentProblems(name)
   }
 
   /// Whoever is to serve the group now has still to be asked.

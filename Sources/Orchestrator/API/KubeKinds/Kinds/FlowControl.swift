@@ -84,7 +84,7 @@ public enum FlowControl {
 struct PriorityLevelStrategy: ResourceStrategy {
   let hasGeneration = true
   let hasStatus = true
-  var metadataFixedInStatus: [String] { Self.ownMetadata }
+  var metadataFixedInStatus: [String] { Self.allMetadata }
 
   func validate(_ object: Value) -> [FieldError] {
     let (name, spec, path) = (
@@ -119,8 +119,7 @@ struct PriorityLevelStrategy: ResourceStrategy {
     return errors + problems(ofMandatory: name, spec, path)
   }
 
-  private func problems(ofMandatory name: String, _ spec: Value, _ path: FieldPath) -> [FieldError]
-  {
+  private func problems(ofMandatory name: String, _ spec: Value, _ path: FieldPath) -> [FieldError] {
     guard var wanted = FlowControl.fixedSpec(of: name, in: FlowControl.levels) else { return [] }
     let isExempt = name == FlowControl.exempt
     if isExempt { wanted["exempt"] = spec["exempt"] }

@@ -5,7 +5,7 @@ import KubeSchema
 struct FlowSchemaStrategy: ResourceStrategy {
   let hasGeneration = true
   let hasStatus = true
-  var metadataFixedInStatus: [String] { Self.ownMetadata }
+  var metadataFixedInStatus: [String] { Self.allMetadata }
 
   private static let lowestPrecedence: Int64 = 10_000
 

@@ -44,6 +44,7 @@ struct IPAddressStrategy: ResourceStrategy {
 /// A block of addresses for Services, besides the one that API servers are started with.
 struct ServiceCIDRStrategy: ResourceStrategy {
   let hasStatus = true
+  var metadataFixedInStatus: [String] { Self.ownMetadata }
 
   private static let path = FieldPath("spec").child("cidrs")
 

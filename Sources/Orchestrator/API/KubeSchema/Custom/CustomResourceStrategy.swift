@@ -6,14 +6,16 @@ struct CustomResourceStrategy: ResourceStrategy {
   let hasStatus: Bool
   let hasGeneration = true
   let allowsUnconditionalUpdate = false
-  var metadataFixedInStatus: [String] { Self.ownMetadata }
+  var metadataFixedInStatus: [String] { Self.allMetadata }
   private let rules: LazySchemaRules
   /// Where the scale subresource finds its numbers: `.spec.replicas`.
   private let replicaPaths: [String]
+  private let selectorPath: String?
 
   /// - Parameter scale: `subresources.scale` of the version.
   init(structure: StructuralSchema, hasStatus: Bool, scale: Value = .null) {
     replicaPaths = ["specReplicasPath", "statusReplicasPath"].compactMap { scale[$0].string }
+    selectorPath = scale["labelSelectorPath"].string
     self.structure = structure
     self.hasStatus = hasStatus
     rules = LazySchemaRules(structure)
@@ -47,7 +49,9 @@ struct CustomResourceStrategy: ResourceStrategy {
   }
 
   private func validate(_ object: Value, from old: Value?) -> [FieldError] {
-    let errors = structure.validate(object, .root, from: old) + replicaProblems(object, from: old)
+    let errors =
+      structure.validate(object, .root, from: old) + replicaProblems(object, from: old)
+      + selectorProblems(object, from: old)
     guard let rules = rules.value else { return errors }
     // Rules rely on what the schema says.
     guard errors.contains(where: \.hidesOthers) else {
@@ -59,6 +63,17 @@ struct CustomResourceStrategy: ResourceStrategy {
         "some validation rules were not checked because the object was invalid; correct the existing errors to "
           + "complete validation")
     ]
+  }
+
+  /// A Scale's selector is a string.
+  private func selectorProblems(_ object: Value, from old: Value?) -> [FieldError] {
+    guard let text: String = selectorPath else { return [] }
+    let steps: [String] = text.split(separator: ".").map(String.init)
+    guard let value: Value = object.find(path: steps), !value.isNull, value.string == nil,
+      value != old?.find(path: steps)
+    else { return [] }
+    let problem: String = "\(text) accessor error: \(value.goText) is of the type \(value.goType), expected string"
+    return [.invalid(FieldPath(text), "", problem)]
   }
 
   /// A Scale must be able to tell the numbers.

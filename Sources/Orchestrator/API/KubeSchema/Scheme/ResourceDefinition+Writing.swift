@@ -150,9 +150,11 @@ extension ResourceDefinition {
     for key in ["name", "namespace"] where object["metadata"][key].isEmpty {
       object["metadata"][key] = before[key]
     }
-    // Deletion can't be undone; only a deletion sets these.
-    object["metadata"]["deletionTimestamp"] = before["deletionTimestamp"]
-    object["metadata"]["deletionGracePeriodSeconds"] = before["deletionGracePeriodSeconds"]
+    // A deletion can't be undone. Validation refuses an update that starts one, or changes its grace period.
+    if let time: Value = before.find("deletionTimestamp") { object["metadata"]["deletionTimestamp"] = time }
+    if let grace: Value = before.find("deletionGracePeriodSeconds") {
+      object["metadata"].setDefault("deletionGracePeriodSeconds", to: grace)
+    }
     gated?.drop(from: &object, old: old)
     if let now { strategy.fillTimes(&object, from: old, now: now) }
     switch subresource {
@@ -179,7 +181,9 @@ extension ResourceDefinition {
   // MARK: Validation
 
   /// - Throws: 422 with every problem of a new object.
-  public func validate(_ object: Value) throws(StatusError) {
+  public func validate(_ object: Value) throws(StatusError) { try validate(object, by: strategy) }
+
+  package func validate(_ object: Value, by strategy: any ResourceStrategy) throws(StatusError) {
     try report(
       MetadataValidation.validate(object, resource: self) + strategy.validate(object), object)
   }
@@ -188,9 +192,7 @@ extension ResourceDefinition {
   public func validateUpdate(
     _ object: Value, from old: Value, subresource: String? = nil
   ) throws(StatusError) {
-    let metadata =
-      MetadataValidation.validate(object, resource: self)
-      + MetadataValidation.validateUpdate(object, from: old)
+    let metadata = MetadataValidation.validateUpdate(object, from: old, resource: self)
     func problems(from old: Value) -> [FieldError] {
       subresource != nil ? strategy.validateStatusUpdate(object, from: old) : strategy.validateUpdate(object, from: old)
     }
@@ -200,6 +202,7 @@ extension ResourceDefinition {
       // already has wrong doesn't stop an update: else nobody could scale it or remove its finalizers.
       let old = subresource == nil ? current(old) : old
       errors = problems(from: old).tolerating(strategy.validate(old))
+      if subresource != nil { errors = errors.tolerating(strategy.validateStatusUpdate(old, from: old)) }
     }
     try report(metadata + errors, object)
   }

@@ -69,8 +69,12 @@ extension ResourceStrategy {
   public var metadataFixedInStatus: [String] { [] }
   public var answersDeletedObject: Bool { false }
 
-  /// What people write in the metadata besides names.
-  public static var ownMetadata: [String] { ["labels", "annotations", "finalizers", "ownerReferences"] }
+  /// The metadata that the subresources of most newer kinds leave as it is.
+  public static var ownMetadata: [String] {
+    ["labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"]
+  }
+  /// All metadata that an update can carry, besides the object's identity.
+  package static var allMetadata: [String] { ownMetadata + ["generateName", "deletionGracePeriodSeconds"] }
 
   public func applyDefaults(_ object: inout Value) {}
   public func fillTimes(_ object: inout Value, from old: Value, now: Timestamp) {}

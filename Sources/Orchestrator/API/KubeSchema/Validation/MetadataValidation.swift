@@ -3,7 +3,7 @@ import KubeAPI
 /// What holds for the metadata of every object.
 package enum MetadataValidation {
   /// - Parameter isNew: false in an update, where a name that an earlier release accepted stays valid.
-  static func validate(_ object: Value, resource: ResourceDefinition, isNew: Bool = true) -> [FieldError] {
+  package static func validate(_ object: Value, resource: ResourceDefinition, isNew: Bool = true) -> [FieldError] {
     let metadata = object["metadata"]
     let path = FieldPath("metadata")
     var errors: [FieldError] = []
@@ -84,6 +84,10 @@ package enum MetadataValidation {
       for key in ["kind", "name", "uid"] where owner[key].isEmpty {
         errors.append(.invalid(path.child(key), "", "must not be empty"))
       }
+      // Events expire, and the garbage collector would then delete their dependents.
+      if owner["kind"] == "Event", owner["apiVersion"] == "v1" || owner["apiVersion"] == "/v1" {
+        errors.append(.invalid(path, owner, "/v1, Kind=Event is disallowed from being an owner"))
+      }
       guard owner["controller"] == true else { continue }
       if let first = controller {
         func show(_ owner: Value) -> String {
@@ -128,11 +132,22 @@ package enum MetadataValidation {
     return errors.all
   }
 
-  static func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
+  private static let mutableFields: [String] = [
+    "generateName", "labels", "annotations", "ownerReferences", "finalizers",
+  ]
+  private static let immutableFields: [String] = [
+    "name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
+  ]
+
+  static func validateUpdate(_ object: Value, from old: Value, resource: ResourceDefinition) -> [FieldError] {
     let new = object["metadata"]
     let before = old["metadata"]
     let path = FieldPath("metadata")
     var errors: [FieldError] = []
+    if mutableFields.contains(where: { new[$0] != before[$0] }) {
+      errors = validate(object, resource: resource, isNew: false)
+      if !errors.isEmpty { errors = errors.tolerating(validate(old, resource: resource)) }
+    }
     if !before["deletionTimestamp"].isNull {
       let extra = new["finalizers"].strings.filter { !before["finalizers"].strings.contains($0) }
       if !extra.isEmpty {
@@ -144,7 +159,7 @@ package enum MetadataValidation {
               + "[]string{\(shown)}"))
       }
     }
-    for key in ["name", "namespace", "uid", "creationTimestamp"] where new[key] != before[key] {
+    for key in immutableFields where new[key] != before[key] {
       errors.append(.invalid(path.child(key), new[key], "field is immutable"))
     }
     return errors

@@ -68,6 +68,12 @@ struct ScaleHandler: Sendable {
       if let revision, revision != old.revision {
         throw .conflict(call.resource.groupResource, name: call.info.name)
       }
+      if call.resource.structure == nil {
+        // A Scale's metadata isn't stored, but Kubernetes validates it for built-in kinds.
+        decoded["metadata"]["namespace"] = before["metadata"]["namespace"]
+        let errors: [FieldError] = MetadataValidation.validate(decoded, resource: call.resource, isNew: false)
+        if !errors.isEmpty { throw .invalid(Scale.kind, name: call.info.name, errors) }
+      }
       var changed = before
       changed["spec"] = decoded["spec"]
       let replicas =
