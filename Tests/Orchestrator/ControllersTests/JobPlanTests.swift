@@ -4,6 +4,25 @@ import Testing
 @testable import Controllers
 
 @Suite struct JobPlanTests {
+  @Test(arguments: [false, true])
+  func `a Job completes after its start, also if it is suspended or the clock was set back`(isSuspended: Bool) throws {
+    let job = JobView([
+      "spec": ["completions": 1, "suspend": Value(isSuspended)],
+      "status": ["succeeded": 1, "startTime": Value(Timestamp(secondsSinceEpoch: 200))],
+    ])
+    let status = JobPlan.decide(job, pods: [], now: Timestamp(secondsSinceEpoch: 100)).status
+    let start = try #require(status["startTime"].timestamp)
+    #expect(status["completionTime"].timestamp == start)
+  }
+
+  @Test func `an index that has succeeded is no longer listed as failed`() {
+    let job = JobView([
+      "spec": ["completionMode": "Indexed", "completions": 4, "backoffLimitPerIndex": 0],
+      "status": ["completedIndexes": "1", "failedIndexes": "1,2"],
+    ])
+    #expect(JobPlan.decide(job, pods: [], now: Timestamp(secondsSinceEpoch: 100)).status["failedIndexes"] == "2")
+  }
+
   @Test(arguments: [("3", 3), ("-1", 0), ("2147483648", 0), ("9223372036854775807", 0)])
   func `a failure count that no controller wrote counts as none`(text: String, expected: Int) {
     let pod = PodView(["metadata": ["annotations": ["batch.kubernetes.io/job-index-failure-count": Value(text)]]])

@@ -120,6 +120,9 @@ extension JobDecision {
       && uncounted.failed.isEmpty && unnoted == 0
       && pods.allSatisfy(\.isFinished)
     guard isQuiet else { return }
+    // kube-apiserver wants a start time in a finished Job, also in a suspended one, and no completion before it.
+    let start: Timestamp = object["status"]["startTime"].timestamp ?? now
+    object["status"]["startTime"] = Value(start)
     let isFailure = target["type"] == "FailureTarget"
     let reason = target["reason"].string ?? ""
     let message = target["message"].string ?? ""
@@ -129,7 +132,7 @@ extension JobDecision {
     if isFailure {
       plan.events.append(JobPlan.Event(isWarning: true, reason: reason, message: message))
     } else {
-      object["status"]["completionTime"] = Value(now)
+      object["status"]["completionTime"] = Value(max(now, start))
       plan.events.append(JobPlan.Event(reason: "Completed", message: "Job completed"))
     }
   }

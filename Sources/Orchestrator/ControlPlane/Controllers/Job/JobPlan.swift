@@ -175,6 +175,8 @@ struct JobDecision {
     var room = JobPlan.mostUncounted - uncounted.succeeded.count - uncounted.failed.count
     let ended = pods.filter { held[$0.uid] != nil && ($0.isFinished || job.counts(asFailed: $0)) }
     for pod in ended { settleIndex(of: pod) }
+    // A pod that counted as failed because it was deleted may still succeed, and an index has only one outcome.
+    failedIndexes = JobIndexes(failedIndexes.members.subtracting(succeededIndexes.members))
     let needed = lastFailures(ended)
     for pod in ended {
       let isCounted = isNoted(pod) || isIgnored(pod) || pod.phase == .succeeded && job.isIndexed
