@@ -45,6 +45,10 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
     ]
   }
 
+  func validateStatusUpdate(_ autoscaler: Value, from old: Value) -> [FieldError] {
+    StatusCounts.validate(autoscaler["status"], ["currentReplicas", "desiredReplicas"])
+  }
+
   func validate(_ autoscaler: Value) -> [FieldError] {
     let spec = autoscaler["spec"]
     let path = FieldPath("spec")
@@ -204,6 +208,10 @@ struct HorizontalPodAutoscalerVersion1Strategy: ResourceStrategy {
     if autoscaler["metadata"]["annotations"][AutoscalerConversion.metricsKey].isNull {
       autoscaler["spec"].setDefault("targetCPUUtilizationPercentage", to: 80)
     }
+  }
+
+  func validateStatusUpdate(_ autoscaler: Value, from old: Value) -> [FieldError] {
+    StatusCounts.validate(autoscaler["status"], ["currentReplicas", "desiredReplicas"])
   }
 
   func validate(_ autoscaler: Value) -> [FieldError] {

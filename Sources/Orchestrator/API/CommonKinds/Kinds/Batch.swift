@@ -55,12 +55,18 @@ struct JobStrategy: VersionedStrategy {
     let own: Value = [
       "controller-uid": uid, JobStrategy.controllerLabel: uid, "job-name": name, "batch.kubernetes.io/job-name": name,
     ]
-    if (try? LabelSelector(object: selector))?.matches(own) != false { return [] }
-    return [
-      .invalid(
-        FieldPath("spec").child("selector"), selector,
-        "`selector` not auto-generated")
-    ]
+    var validation: PodValidation = PodValidation()
+    for label in own.members {
+      let path: FieldPath = FieldPath("spec.template.metadata.labels").key(label.key)
+      let rule: String = "must be '\(label.value.string ?? "")'"
+      validation.required(job["spec"]["template"]["metadata"]["labels"][label.key], path, rule) {
+        $0 == label.value.string ? [] : [rule]
+      }
+    }
+    if (try? LabelSelector(object: selector))?.matches(own) == false {
+      validation.errors.append(.invalid(FieldPath("spec.selector"), selector, "`selector` not auto-generated"))
+    }
+    return validation.errors.all
   }
 
   private func validateSpec(_ job: Value) -> [FieldError] {
@@ -68,6 +74,13 @@ struct JobStrategy: VersionedStrategy {
     JobStrategy.validate(job["spec"], FieldPath("spec"), &validation)
     validation.errors += SelectorValidation.validate(
       job["spec"], FieldPath("spec"), kind: "job")
+    if job["spec"]["completionMode"] == "Indexed", let count: Int64 = job["spec"]["completions"].integer, count > 0 {
+      validation.check(job["metadata"]["name"], FieldPath("metadata.name")) { name in
+        let hostname: String = "\(name)-\(count - 1)"
+        return TextRule.label(hostname).isEmpty
+          ? [] : ["will not able to create pod with invalid DNS label: \(hostname)"]
+      }
+    }
     return validation.errors.all
   }
 
@@ -101,7 +114,7 @@ struct JobStrategy: VersionedStrategy {
   }
 
   func validateUpdate(_ job: Value, from old: Value) -> [FieldError] {
-    var errors = validateSpec(job)
+    var errors = validate(job)
     let path = FieldPath("spec")
     errors += SelectorValidation.validateImmutable(
       job["spec"]["selector"], old["spec"]["selector"], path.child("selector"))
@@ -122,6 +135,10 @@ struct JobStrategy: VersionedStrategy {
             ? "can only be modified in tandem with spec.parallelism" : "field is immutable"))
     }
     return errors
+  }
+
+  func validateStatusUpdate(_ job: Value, from old: Value) -> [FieldError] {
+    JobStatus(job).problems(after: JobStatus(old))
   }
 
   /// Where pods go and what they ask for can change while a Job is suspended and none of them run.

@@ -2,7 +2,7 @@ import KubeAPI
 import KubeSchema
 import Primitives
 
-// Kinds that describe the cluster itself: namespaces, nodes, identities, events, leases.
+// Kinds that describe the cluster itself: namespaces, nodes, identities, leases.
 
 struct NamespaceStrategy: ResourceStrategy {
   let hasStatus = true
@@ -50,6 +50,8 @@ struct NamespaceStrategy: ResourceStrategy {
   }
 
   func validateStatusUpdate(_ namespace: Value, from old: Value) -> [FieldError] {
+    // Of the subresources, only `finalize` changes the spec.
+    if namespace["spec"] != old["spec"] { return validate(namespace) }
     let phase = namespace["status"]["phase"]
     let isDeleting = !namespace["metadata"]["deletionTimestamp"].isNull
     if !isDeleting, phase != "Active" {
@@ -72,12 +74,25 @@ struct NamespaceStrategy: ResourceStrategy {
 
 struct NodeStrategy: ResourceStrategy {
   /// A node comes with its status: its agent creates it.
-  func prepareForCreate(_ node: inout Value) { completeStatus(&node) }
+  func prepareForCreate(_ node: inout Value) {
+    dropDynamicConfiguration(&node, from: .null)
+    completeStatus(&node)
+  }
 
-  func prepareForUpdate(_ node: inout Value, from old: Value) { node["status"] = old["status"] }
+  func prepareForUpdate(_ node: inout Value, from old: Value) {
+    node["status"] = old["status"]
+    dropDynamicConfiguration(&node, from: old)
+  }
+
+  /// Kubernetes no longer has dynamic kubelet configuration, and keeps its fields only where they are in use.
+  private func dropDynamicConfiguration(_ node: inout Value, from old: Value) {
+    if node["spec"].has("configSource"), !old["spec"].has("configSource") { node["spec"].remove("configSource") }
+    if node["status"].has("config"), !old["status"].has("config") { node["status"].remove("config") }
+  }
 
   func prepareForStatusUpdate(_ node: inout Value, from old: Value) {
     node["spec"] = old["spec"]
+    dropDynamicConfiguration(&node, from: old)
     completeStatus(&node)
   }
 
@@ -97,17 +112,34 @@ struct NodeStrategy: ResourceStrategy {
     var errors = FieldErrors()
     errors +=
       validateTaints(node["spec"]["taints"], FieldPath("metadata.taints")) + validateBlocks(node["spec"]["podCIDRs"])
-    var addresses: Set<String> = []
-    for (index, address) in node["status"]["addresses"].elements.enumerated()
-    where !addresses.insert(address.jsonString).inserted {
-      errors.append(
-        .duplicate(FieldPath("status").child("addresses").index(index), address))
+    if let swap: Int64 = node["status"]["nodeInfo"]["swap"]["capacity"].integer, swap <= 0 {
+      errors.append(.invalid(FieldPath("metadata.nodeSwapStatus.capacity"), Value(swap), "must be greater than zero"))
     }
     return errors.all + validateStatusUpdate(node, from: .null)
   }
 
-  /// Schedulers rely on a sorted list of features.
   func validateStatusUpdate(_ node: Value, from old: Value) -> [FieldError] {
+    var validation: PodValidation = PodValidation()
+    let (status, before, path): (Value, Value, FieldPath) = (node["status"], old["status"], FieldPath("status"))
+    for list in ["capacity", "allocatable"] where status[list] != before[list] {
+      validation.notNegative(amounts: status[list]) { path.child(list, $0) }
+      for member in status[list].members
+      where QuotaResources.isWhole(member.key) && member.value.quantity?.isWhole == false {
+        validation.errors.append(.invalid(path.child(list, member.key), member.value, "must be an integer"))
+      }
+    }
+    if status["addresses"] != before["addresses"] {
+      var seen: Set<[String?]> = []
+      for (address, path) in validation.items(status["addresses"], path.child("addresses"))
+      where !seen.insert([address["type"].string, address["address"].string]).inserted {
+        validation.errors.append(.duplicate(path, address))
+      }
+    }
+    return validation.errors.all + validateFeatures(node, from: old)
+  }
+
+  /// Schedulers rely on a sorted list of features.
+  private func validateFeatures(_ node: Value, from old: Value) -> [FieldError] {
     let (features, path): (Value, FieldPath) = (
       node["status"]["declaredFeatures"], FieldPath("status.declaredFeatures")
     )
@@ -135,6 +167,9 @@ struct NodeStrategy: ResourceStrategy {
           .forbidden(
             path.child(key), "node updates may not change podCIDR except from \"\" to valid"))
       }
+    }
+    if node["spec"]["externalID"] != old["spec"]["externalID"] {
+      errors.append(.forbidden(path.child("externalID"), "may not be updated"))
     }
     if !old["spec"]["providerID"].isEmpty, node["spec"]["providerID"] != old["spec"]["providerID"] {
       errors.append(
@@ -184,74 +219,15 @@ struct NodeStrategy: ResourceStrategy {
 
 struct ServiceAccountStrategy: ResourceStrategy {
   let answersDeletedObject = true
-}
 
-/// Events are reports; they are checked little and never lead to anything.
-struct EventStrategy: ResourceStrategy {
-  let allowsCreateOnUpdate = true
-
-  /// Kubernetes always sends these, and clients read `source.component` without a check.
-  func prepareForCreate(_ event: inout Value) {
-    event.setDefault("source", to: [:])
-    event.setDefault("reportingComponent", to: "")
-    event.setDefault("reportingInstance", to: "")
+  /// An account can only list Secrets of its own namespace, so a reference keeps nothing but the name.
+  func prepareForCreate(_ account: inout Value) {
+    for (index, secret) in account["secrets"].elements.enumerated() {
+      account["secrets"][index] = secret.has("name") ? ["name": secret["name"]] : [:]
+    }
   }
 
-  func prepareForUpdate(_ event: inout Value, from old: Value) { prepareForCreate(&event) }
-
-  /// Recorders name an event after its object, which may be `system:node`.
-  func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }
-
-  func validate(_ event: Value) -> [FieldError] {
-    let involved = event["involvedObject"]["namespace"].string ?? ""
-    let own = event["metadata"]["namespace"].string ?? ""
-    // What has no namespace is reported in the default one.
-    if involved != own, !(involved.isEmpty && own == "default") {
-      return [
-        .invalid(
-          FieldPath("involvedObject").child("namespace"), .string(involved),
-          "does not match event.namespace")
-      ]
-    }
-    return []
-  }
-}
-
-struct RegardingEventStrategy: ResourceStrategy {
-  let allowsCreateOnUpdate = true
-
-  func applyDefaults(_ event: inout Value) { event.setDefault("deprecatedSource", to: [:]) }
-
-  func validate(_ event: Value) -> [FieldError] {
-    var errors: [FieldError] = []
-    for key in ["reportingController", "reportingInstance", "reason", "action"]
-    where event[key].isEmpty {
-      errors.append(.required(FieldPath(key)))
-    }
-    var validation = PodValidation()
-    validation.check(event["reportingController"], FieldPath("reportingController"), rule: Names.qualifiedNameProblems)
-    errors += validation.errors.all
-    if !event["series"].isNull {
-      if event["series"]["count"].integer ?? 0 < 2 {
-        errors.append(.invalid(FieldPath("series.count"), "", "should be at least 2"))
-      }
-      if event["series"]["lastObservedTime"].isNull { errors.append(.required(FieldPath("series.lastObservedTime"))) }
-    }
-    if event["eventTime"].isNull { errors.append(.required(FieldPath("eventTime"))) }
-    if event["type"] != "Normal", event["type"] != "Warning" {
-      errors.append(
-        .invalid(FieldPath("type"), "", "has invalid value: \(event["type"].string ?? "")"))
-    }
-    // What has no namespace is reported in one of two.
-    let involved = event["regarding"]["namespace"].string ?? ""
-    if involved.isEmpty, !["default", "kube-system"].contains(event["metadata"]["namespace"].string) {
-      errors.append(
-        .invalid(
-          FieldPath("involvedObject").child("namespace"), .string(involved),
-          "does not match event.namespace"))
-    }
-    return errors
-  }
+  func prepareForUpdate(_ account: inout Value, from old: Value) { prepareForCreate(&account) }
 }
 
 struct LeaseStrategy: ResourceStrategy {
@@ -280,13 +256,14 @@ struct PriorityClassStrategy: ResourceStrategy {
 
   /// The highest value that isn't the system's.
   private static let highest: Int64 = 1_000_000_000
+  private static let system: [String: Int64] = [
+    "system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000,
+  ]
 
   func validate(_ object: Value) -> [FieldError] {
     let name = object["metadata"]["name"].string ?? ""
     let value = object["value"].integer ?? 0
-    if name.hasPrefix("system-"),
-      !["system-node-critical", "system-cluster-critical"].contains(name)
-    {
+    if name.hasPrefix("system-"), Self.system[name] != value || object["globalDefault"] == true {
       return [
         .forbidden(
           FieldPath("metadata").child("name"),

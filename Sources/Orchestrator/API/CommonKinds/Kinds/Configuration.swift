@@ -86,7 +86,8 @@ struct SecretStrategy: ResourceStrategy {
       errors.append(.tooLong(FieldPath("data"), limit: Configuration.size))
     }
     let type = secret["type"].string ?? ""
-    for key in SecretStrategy.requiredKeys[type] ?? [] where !secret["data"].has(key) {
+    for key in SecretStrategy.requiredKeys[type] ?? []
+    where key == "ssh-privatekey" ? secret["data"][key].isEmpty : !secret["data"].has(key) {
       errors.append(.required(FieldPath("data").key(key)))
     }
     for key in [".dockercfg", ".dockerconfigjson"] where SecretStrategy.requiredKeys[type] == [key] {

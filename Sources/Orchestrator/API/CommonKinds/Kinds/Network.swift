@@ -55,7 +55,7 @@ extension PodValidation {
   fileprivate mutating func validate(endpointPort port: Value, _ path: FieldPath) {
     named(port["name"], path.child("name")) { Names.labelProblems($0) }
     supported(port["protocol"], ["SCTP", "TCP", "UDP"], path.child("protocol"), isRequired: true)
-    named(port["appProtocol"], path.child("appProtocol")) { Names.qualifiedNameProblems($0) }
+    optional(port["appProtocol"], path.child("appProtocol")) { Names.qualifiedNameProblems($0) }
   }
 }
 
@@ -102,8 +102,8 @@ struct EndpointSliceStrategy: ResourceStrategy {
         let isGood =
           switch slice["addressType"].string {
           case "IPv4": IPAddress.isV4(text)
-          case "IPv6": IPAddress.isV6(text)
-          default: Names.subdomainProblems(text).isEmpty
+          case "IPv6": IPAddress.plainNumber(text)?.isV6 == true
+          default: TextRule.isDomainName(text)
           }
         if !isGood {
           validation.errors.append(
@@ -146,10 +146,18 @@ struct EndpointSliceStrategy: ResourceStrategy {
 }
 
 struct PodDisruptionBudgetStrategy: ResourceStrategy {
+  let allowsUnconditionalUpdate: Bool = false
   let hasGeneration = true
   let hasStatus = true
 
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.pathSegmentProblems(name) }
+
+  func validateStatusUpdate(_ budget: Value, from old: Value) -> [FieldError] {
+    var validation: PodValidation = PodValidation()
+    validation.validate(conditions: budget["status"]["conditions"], FieldPath("status.conditions"))
+    let counts: [String] = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"]
+    return validation.errors.all + StatusCounts.validate(budget["status"], counts)
+  }
 
   func validate(_ budget: Value) -> [FieldError] {
     let spec = budget["spec"]

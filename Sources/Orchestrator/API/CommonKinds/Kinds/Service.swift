@@ -25,6 +25,7 @@ struct ServiceStrategy: VersionedStrategy {
     ServiceStrategy.alignAddresses(&service, from: old)
     ServiceStrategy.dropForeignFields(&service, from: old)
     ServiceFamilies.dropSecondary(&service["spec"], from: old["spec"])
+    if service["spec"]["type"] != "LoadBalancer" { service["status"]["loadBalancer"] = [:] }
   }
 
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] {
@@ -163,12 +164,13 @@ struct ServiceStrategy: VersionedStrategy {
           "may not be set to 'None' for \(spec["type"].string ?? "") services"))
     }
     validatePolicies(spec, path, &validation)
+    validateAnnotations(of: service, &validation)
     let ranges = path.child("LoadBalancerSourceRanges")
     if spec["type"] != "LoadBalancer", !spec["loadBalancerSourceRanges"].isEmpty {
       validation.errors.append(.forbidden(ranges, "may only be used when `type` is 'LoadBalancer'"))
     }
     for (range, path) in validation.items(spec["loadBalancerSourceRanges"], ranges) {
-      validation.check(range, path) { TextRule.addressBlock($0.filter { $0 != " " }) }
+      validation.check(range, path) { TextRule.addressBlock($0.trimmedOfSpace) }
     }
     validation.optional(spec["loadBalancerClass"], path.child("loadBalancerClass"), rule: Names.qualifiedNameProblems)
     validatePorts(spec, path.child("ports"), &validation)
@@ -178,6 +180,29 @@ struct ServiceStrategy: VersionedStrategy {
       validation.check(address, path, rule: TextRule.targetAddress)
     }
     return validation.errors.all
+  }
+
+  private func validateAnnotations(of service: Value, _ validation: inout PodValidation) {
+    let (annotations, path): (Value, FieldPath) = (
+      service["metadata"]["annotations"], FieldPath("metadata.annotations")
+    )
+    let (mode, hints): (String, String) = (
+      "service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints"
+    )
+    if annotations.has(mode), annotations.has(hints), annotations[mode] != annotations[hints] {
+      validation.errors.append(
+        .invalid(path.key(mode), annotations[mode], "must match annotations[\(hints)] when both are specified"))
+    }
+    let key: String = "service.beta.kubernetes.io/load-balancer-source-ranges"
+    guard service["spec"]["loadBalancerSourceRanges"].isEmpty,
+      let ranges: String = annotations[key].string?.trimmedOfSpace
+    else { return }
+    if service["spec"]["type"] != "LoadBalancer" {
+      validation.errors.append(.forbidden(path.key(key), "may only be used when `type` is 'LoadBalancer'"))
+    }
+    for range in ranges.split(separator: ",", omittingEmptySubsequences: ranges.isEmpty) {
+      validation.check(Value(String(range).trimmedOfSpace), path.key(key), rule: TextRule.addressBlock)
+    }
   }
 
   private func validateAffinity(
@@ -324,6 +349,18 @@ struct ServiceStrategy: VersionedStrategy {
     {
       errors.append(.invalid(FieldPath("spec.loadBalancerClass"), balancer, "may not change once set"))
     }
+    if Self.needsHealthPort(old["spec"]), Self.needsHealthPort(service["spec"]),
+      let port: Value = old["spec"].find("healthCheckNodePort"), service["spec"]["healthCheckNodePort"] != port
+    {
+      errors.append(.forbidden(FieldPath("spec.healthCheckNodePort"), "field is immutable"))
+    }
     return errors
+  }
+
+  func validateStatusUpdate(_ service: Value, from old: Value) -> [FieldError] {
+    let entries: Value = service["status"]["loadBalancer"]["ingress"]
+    if entries.isEmpty || entries == old["status"]["loadBalancer"]["ingress"] { return [] }
+    if service["spec"]["type"] == "LoadBalancer" { return PodValidation.loadBalancerProblems(service) }
+    return [.forbidden(FieldPath("status.loadBalancer.ingress"), "may only be used when `spec.type` is 'LoadBalancer'")]
   }
 }

@@ -33,12 +33,19 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
   func prepareForCreate(_ claim: inout Value) {
     standardPrepareForCreate(&claim)
     claim["status"] = ["phase": "Pending"]
+    Self.dropForeignSource(&claim["spec"], from: .null)
     Self.alignSources(&claim["spec"])
   }
 
   func prepareForUpdate(_ claim: inout Value, from old: Value) {
     standardPrepareForUpdate(&claim, from: old)
+    Self.dropForeignSource(&claim["spec"], from: old["spec"])
     Self.alignSources(&claim["spec"])
+  }
+
+  /// The feature gate for sources in other namespaces is off in every version.
+  private static func dropForeignSource(_ spec: inout Value, from old: Value) {
+    if !spec["dataSourceRef"]["namespace"].isEmpty, !old.has("dataSourceRef") { spec.remove("dataSourceRef") }
   }
 
   /// What a volume is to begin with has an old name and a new one, and who makes volumes may know only one of them.
@@ -66,7 +73,24 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
     var (new, before) = (claim["spec"], old["spec"])
     Self.alignSources(&before)
     if before["volumeName"].isEmpty { before["volumeName"] = new["volumeName"] }
-    if before["storageClassName"].isNull { before["storageClassName"] = new["storageClassName"] }
+    // The beta annotation names the class too, and quotas count by class. Its value may only move into the field.
+    let key: String = "volume.beta.kubernetes.io/storage-class"
+    let (annotation, known): (Value, Value) = (
+      claim["metadata"]["annotations"][key], old["metadata"]["annotations"][key]
+    )
+    let gainsClass: Bool = before["storageClassName"].isNull && (known.isNull || known == new["storageClassName"])
+    if gainsClass { before["storageClassName"] = new["storageClassName"] }
+    if annotation.asText != known.asText, !(gainsClass && annotation.isNull) {
+      return [.invalid(FieldPath("metadata.annotations").child(key), annotation.asText, "field is immutable")]
+    }
+    let attributes: Value = new["volumeAttributesClassName"]
+    if attributes.isEmpty, attributes != before["volumeAttributesClassName"],
+      old["status"].has("currentVolumeAttributesClassName")
+    {
+      let rule: String = "is forbidden when status.currentVolumeAttributesClassName is not nil"
+      let path: FieldPath = FieldPath("spec.volumeAttributesClassName")
+      return [.forbidden(path, "update to \(attributes.isNull ? "nil" : "empty string") \(rule)")]
+    }
     if now.isBound { before["volumeAttributesClassName"] = new["volumeAttributesClassName"] }
     if now.isBound || now.size == then.size {
       new["resources"]["requests"]["storage"] = before["resources"]["requests"]["storage"]
@@ -87,6 +111,31 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
       ]
     }
     return validate(claim)
+  }
+
+  private static let resizeStates: [String] = [
+    "ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible",
+    "NodeResizePending",
+  ]
+
+  func validateStatusUpdate(_ claim: Value, from old: Value) -> [FieldError] {
+    var validation: PodValidation = PodValidation()
+    let (status, path): (Value, FieldPath) = (claim["status"], FieldPath("status"))
+    for list in ["capacity", "allocatedResources"] {
+      validation.notNegative(amounts: status[list], path.child(list).key)
+    }
+    for list in ["allocatedResourceStatuses", "allocatedResources"] {
+      for name in status[list].members.map(\.key) {
+        validation.check(Value(name), path.child(list), rule: Names.qualifiedNameProblems)
+        if !name.contains("/") || name.contains("kubernetes.io/") {
+          validation.supported(Value(name), ["storage"], path.child(list))
+        }
+      }
+    }
+    for member in status["allocatedResourceStatuses"].members {
+      validation.supported(member.value, Self.resizeStates, path.child("allocatedResourceStatuses"))
+    }
+    return validation.errors.all
   }
 }
 
@@ -114,6 +163,14 @@ struct PersistentVolumeStrategy: ResourceStrategy {
     ]
   }
 
+  /// The server records when the phase changed, unless the writer does.
+  func fillTimes(_ volume: inout Value, from old: Value, now: Timestamp) {
+    let key: String = "lastPhaseTransitionTime"
+    guard volume["status"][key].isNull || volume["status"][key] == old["status"][key] else { return }
+    let isSamePhase: Bool = volume["status"]["phase"] == old["status"]["phase"]
+    volume["status"][key] = isSamePhase ? old["status"][key] : Value(now)
+  }
+
   /// Where the volume's content is: `hostPath`, `nfs` and the like.
   static func sources(of volume: Value) -> [String] {
     volume["spec"].members.map(\.key).filter { !common.contains($0) }
@@ -139,7 +196,13 @@ struct PersistentVolumeStrategy: ResourceStrategy {
     validation.named(spec["storageClassName"], path.child("storageClassName")) { Names.subdomainProblems($0) }
     validation.volumeMode(spec["volumeMode"], path.child("volumeMode"))
     validation.validate(sources: spec.members.filter { !Self.common.contains($0.key) }, path)
-    if spec.has("csi") { validation.require(["volumeHandle"], of: spec["csi"], path.child("csi")) }
+    if spec.has("csi") { validation.validate(persistentCSI: spec["csi"], path.child("csi")) }
+    if spec["persistentVolumeReclaimPolicy"] == "Recycle", let folder: String = spec["hostPath"]["path"].string,
+      folder.hasPrefix("/"), folder.split(separator: "/").allSatisfy({ $0 == "." })
+    {
+      validation.errors.append(
+        .forbidden(path.child("persistentVolumeReclaimPolicy"), "may not be 'recycle' for a hostPath mount of '/'"))
+    }
     let (affinity, place) = (spec["nodeAffinity"], path.child("nodeAffinity"))
     if affinity.has("required") {
       validation.validate(nodeSelector: affinity["required"], place.child("required"))
@@ -167,6 +230,10 @@ struct PersistentVolumeStrategy: ResourceStrategy {
     {
       for field in ["local", "nodeAffinity"] { old["spec"][field] = volume["spec"][field] }
     }
+    // A volume that is older than its driver's support for expansion may get the Secret for it.
+    if old["spec"].has("csi"), let secret: Value = volume["spec"]["csi"].find("controllerExpandSecretRef") {
+      old["spec"]["csi"].setDefault("controllerExpandSecretRef", to: secret)
+    }
     for source in Self.sources(of: old) where volume["spec"][source] != old["spec"][source] {
       return [
         .forbidden(
@@ -175,6 +242,10 @@ struct PersistentVolumeStrategy: ResourceStrategy {
       ]
     }
     var errors = validate(volume)
+    if old["spec"].has("volumeAttributesClassName"), !volume["spec"].has("volumeAttributesClassName") {
+      errors.append(
+        .forbidden(FieldPath("spec.volumeAttributesClassName"), "update from non-nil value to nil is forbidden"))
+    }
     // What is on a volume is where it is. Where nobody had said, somebody may.
     for field in ["volumeMode", "nodeAffinity"] where volume["spec"][field] != old["spec"][field] {
       if field == "nodeAffinity", old["spec"][field].isNull { continue }
@@ -247,6 +318,25 @@ extension PodValidation {
           .invalid(path, source["kind"].asText, "must be 'PersistentVolumeClaim' when referencing the default apiGroup")
         )
       }
+    }
+    guard let source: Value = spec.find("dataSource"), let reference: Value = spec.find("dataSourceRef") else { return }
+    if !reference["namespace"].isEmpty {
+      errors.append(.invalid(path, source, "may not be specified when dataSourceRef.namespace is specified"))
+    } else if ["apiGroup", "kind", "name"].contains(where: { source[$0] != reference[$0] }) {
+      errors.append(.invalid(path, source, "must match dataSourceRef"))
+    }
+  }
+
+  /// Validates what a PersistentVolume's `csi` has besides the fields of a pod's. As in Kubernetes, any
+  /// `nodeStageSecretRef` passes.
+  fileprivate mutating func validate(persistentCSI source: Value, _ path: FieldPath) {
+    require(["volumeHandle"], of: source, path)
+    for key in [
+      "controllerPublishSecretRef", "controllerExpandSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef",
+    ] {
+      guard let secret: Value = source.find(key) else { continue }
+      if key != "nodePublishSecretRef" { required(secret["name"], path.child(key, "name"), rule: TextRule.subdomain) }
+      required(secret["namespace"], path.child(key, "namespace"), rule: TextRule.label)
     }
   }
 

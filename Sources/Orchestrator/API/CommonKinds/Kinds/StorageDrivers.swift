@@ -203,9 +203,10 @@ struct CSIStorageCapacityStrategy: ResourceStrategy {
   }
 
   func validateUpdate(_ capacity: Value, from old: Value) -> [FieldError] {
-    ["nodeTopology", "storageClassName"].filter { capacity[$0] != old[$0] }.map {
-      .invalid(FieldPath($0), capacity[$0], "field is immutable")
-    }
+    validate(capacity)
+      + ["nodeTopology", "storageClassName"].flatMap {
+        SelectorValidation.validateImmutable(capacity[$0], old[$0], FieldPath($0))
+      }
   }
 }
 

@@ -140,12 +140,7 @@ struct DeploymentStrategy: VersionedStrategy {
   }
 
   func validateStatusUpdate(_ deployment: Value, from old: Value) -> [FieldError] {
-    StatusCounts.validate(
-      deployment["status"],
-      [
-        "observedGeneration", "replicas", "updatedReplicas", "readyReplicas", "availableReplicas",
-        "unavailableReplicas", "terminatingReplicas",
-      ], notAbove: [("updatedReplicas", "replicas"), ("readyReplicas", "replicas")])
+    StatusCounts.validate(workload: deployment, from: old)
   }
 }
 
@@ -163,12 +158,7 @@ struct ReplicaSetStrategy: VersionedStrategy {
   }
 
   func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
-    StatusCounts.validate(
-      object["status"],
-      [
-        "observedGeneration", "replicas", "fullyLabeledReplicas", "readyReplicas",
-        "availableReplicas", "terminatingReplicas",
-      ], notAbove: [("fullyLabeledReplicas", "replicas"), ("readyReplicas", "replicas")])
+    StatusCounts.validate(workload: object, from: old)
   }
 }
 
@@ -207,11 +197,17 @@ struct ReplicationControllerStrategy: VersionedStrategy {
       validation.errors.append(
         .notSupported(path.child("template", "spec", "restartPolicy"), policy, ["Always"]))
     }
+    if spec["template"]["spec"].has("activeDeadlineSeconds") {
+      validation.errors.append(
+        .forbidden(
+          path.child("template", "spec", "activeDeadlineSeconds"),
+          "activeDeadlineSeconds in ReplicationController is not Supported"))
+    }
     return validation.errors.all
   }
 
   func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
-    ReplicaSetStrategy().validateStatusUpdate(object, from: old)
+    StatusCounts.validate(workload: object, from: old)
   }
 }
 
@@ -243,6 +239,10 @@ struct DaemonSetStrategy: VersionedStrategy {
   func validate(_ object: Value) -> [FieldError] {
     Workload.validate(object, kind: "daemonset", at: version).errors.all
       + strategyProblems(object["spec"]["updateStrategy"], FieldPath("spec").child("updateStrategy"))
+  }
+
+  func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
+    StatusCounts.validate(workload: object, from: old)
   }
 
   /// An update makes room either by what is missing or by what is too many, not by both.
@@ -287,6 +287,9 @@ struct StatefulSetStrategy: VersionedStrategy {
     "replicas", "ordinals", "template", "updateStrategy", "persistentVolumeClaimRetentionPolicy",
     "minReadySeconds", "revisionHistoryLimit",
   ]
+
+  /// The name becomes part of each pod's hostname.
+  func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.labelProblems(name, isPrefix: isPrefix) }
 
   func applyDefaults(_ object: inout Value) {
     for index in object["spec"]["volumeClaimTemplates"].elements.indices {
@@ -357,6 +360,10 @@ struct StatefulSetStrategy: VersionedStrategy {
     }
   }
 
+  func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
+    StatusCounts.validate(workload: object, from: old)
+  }
+
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
     var fixed = object["spec"]
     for key in StatefulSetStrategy.mutable { fixed[key] = old["spec"][key] }
@@ -384,23 +391,6 @@ struct ControllerRevisionStrategy: ResourceStrategy {
     validate(object)
       + (object["data"] == old["data"]
         ? [] : [.invalid(FieldPath("data"), object["data"], "field is immutable")])
-  }
-}
-
-/// Counts in a status: none negative, parts not above their whole.
-enum StatusCounts {
-  static func validate(
-    _ status: Value, _ counts: [String], notAbove: [(part: String, whole: String)]
-  ) -> [FieldError] {
-    var validation = PodValidation()
-    let path = FieldPath("status")
-    for count in counts { validation.notNegative(status[count], path.child(count)) }
-    for (part, whole) in notAbove
-    where status[part].integer ?? 0 > status[whole].integer ?? 0 {
-      validation.errors.append(
-        .invalid(path.child(part), status[part], "cannot be greater than status.\(whole)"))
-    }
-    return validation.errors.all
   }
 }
 

@@ -83,6 +83,13 @@ extension PodValidation {
     inRange(.integer(value.integer ?? 0), 1...65535, path)
   }
 
+  /// Checks that no quantity of a resource list is negative.
+  mutating func notNegative(amounts: Value, _ path: (String) -> FieldPath) {
+    for member in amounts.members where member.value.quantity?.isNegative == true {
+      errors.append(.invalid(path(member.key), member.value, "must be greater than or equal to 0"))
+    }
+  }
+
   mutating func notNegative(_ value: Value, _ path: FieldPath) {
     if let number = value.integer, number < 0 {
       errors.append(.invalid(path, value, "must be greater than or equal to 0"))
@@ -94,6 +101,13 @@ extension PodValidation {
 package enum TextRule {
   package static func subdomain(_ name: String) -> [String] { Names.subdomainProblems(name) }
   static func label(_ name: String) -> [String] { Names.labelProblems(name) }
+
+  /// Whether a name has at least two DNS labels. A dot may follow the last one.
+  static func isDomainName(_ text: String) -> Bool {
+    let name: String = text.hasSuffix(".") ? String(text.dropLast()) : text
+    let labels: [Substring] = name.split(separator: ".")
+    return subdomain(name).isEmpty && labels.count > 1 && labels.allSatisfy { label(String($0)).isEmpty }
+  }
 
   static func address(_ text: String) -> [String] {
     IPAddress.isValid(text) ? [] : ["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]
@@ -115,13 +129,15 @@ package enum TextRule {
 
   /// A path that stays below the directory that it starts from.
   static func descendingPath(_ path: String) -> [String] {
-    (path.hasPrefix("/") ? ["must be a relative path"] : []) + noBacksteps(path)
+    (path.isAbsolutePath ? ["must be a relative path"] : []) + noBacksteps(path)
   }
 }
 
 extension Value {
   /// A text field as errors show it: Go has the empty text where it is missing.
   var asText: Value { isNull ? "" : self }
+  /// Whether Go would hold its zero value for this field.
+  var isUnset: Bool { isEmpty || isZero }
 }
 
 extension String {

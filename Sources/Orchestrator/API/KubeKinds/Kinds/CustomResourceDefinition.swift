@@ -10,6 +10,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
 
   public let hasStatus = true
   public let hasGeneration = true
+  public let allowsUnconditionalUpdate: Bool = false
   public var metadataFixedInStatus: [String] { Self.ownMetadata }
   var version: KubernetesVersion = .oldest
 
@@ -110,6 +111,9 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
 
   public func validateStatusUpdate(_ definition: Value, from old: Value) -> [FieldError] {
     storedVersionProblems(CustomResourceDefinitionView(definition))
+      + nameProblems(definition["status"]["acceptedNames"], FieldPath("status.acceptedNames")).filter {
+        $0.type != .required
+      }
   }
 
   public func validateUpdate(_ definition: Value, from old: Value) -> [FieldError] {

@@ -30,6 +30,10 @@ struct IngressStrategy: VersionedStrategy {
     problems(in: ingress["spec"], FieldPath("spec"))
   }
 
+  func validateStatusUpdate(_ ingress: Value, from old: Value) -> [FieldError] {
+    PodValidation.loadBalancerProblems(ingress)
+  }
+
   private func problems(in spec: Value, _ path: FieldPath) -> [FieldError] {
     var errors = FieldErrors()
     if spec["rules"].isEmpty, spec["defaultBackend"].isNull {
@@ -84,7 +88,9 @@ struct IngressStrategy: VersionedStrategy {
       if !text.isEmpty, !text.hasPrefix("/") { note("must be an absolute path") }
     case "Exact", "Prefix":
       if !text.hasPrefix("/") { note("must be an absolute path") }
-      for part in ["//", "/./", "/../", "%2f", "%2F"] where text.contains(part) { note("must not contain '\(part)'") }
+      for part in ["//", "/./", "/../", "%2f", "%2F"] where text.utf8.contains(part.utf8) {
+        note("must not contain '\(part)'")
+      }
       for end in ["/..", "/."] where text.hasSuffix(end) { note("cannot end with '\(end)'") }
     default: errors.append(.notSupported(path.child("pathType"), item["pathType"], types))
     }

@@ -22,8 +22,7 @@ struct RuntimeClassStrategy: ResourceStrategy {
   }
 
   func validateUpdate(_ object: Value, from old: Value) -> [FieldError] {
-    if object["handler"] == old["handler"] { return [] }
-    return [.invalid(FieldPath("handler"), object["handler"], "field is immutable")]
+    validate(object) + SelectorValidation.validateImmutable(object["handler"], old["handler"], FieldPath("handler"))
   }
 }
 

@@ -1,3 +1,4 @@
+import CommonKinds
 import KubeAPI
 import KubeSchema
 
@@ -10,6 +11,7 @@ struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {
 
   let hasGeneration = true
   let hasStatus = true
+  let allowsUnconditionalUpdate: Bool = false
   var metadataFixedInStatus: [String] { Self.ownMetadata }
 
   func prepareForCreate(_ policy: inout Value) {
@@ -34,6 +36,16 @@ struct ValidatingAdmissionPolicyStrategy: ResourceStrategy {
     let compiled = AdmissionPolicy(policy)
     return PolicyValidation.problems(ofSpec: policy["spec"], variables: compiled.variables)
       + problems(ofExpressions: compiled, policy["spec"], FieldPath("spec"))
+  }
+
+  func validateStatusUpdate(_ policy: Value, from old: Value) -> [FieldError] {
+    var validation: PodValidation = PodValidation()
+    let warnings: Value = policy["status"]["typeChecking"]["expressionWarnings"]
+    for (warning, path) in validation.items(warnings, FieldPath("status.typeChecking.expressionWarnings")) {
+      validation.require(["warning", "fieldRef"], of: warning, path)
+    }
+    validation.validate(conditions: policy["status"]["conditions"], FieldPath("status.conditions"))
+    return validation.errors.all
   }
 
   // MARK: Expressions

@@ -4,6 +4,7 @@ import KubeSchema
 /// Where a policy applies, by what it is configured there, and what becomes of requests that it denies. Source:
 /// Kubernetes, "Validating Admission Policy".
 struct ValidatingAdmissionPolicyBindingStrategy: ResourceStrategy {
+  let allowsUnconditionalUpdate: Bool = false
   let hasGeneration = true
 
   func validate(_ binding: Value) -> [FieldError] {
