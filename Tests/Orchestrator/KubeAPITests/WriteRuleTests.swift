@@ -107,11 +107,85 @@ import Testing
     #expect(throws: StatusError.self) { try update(old) { $0["spec"]["replicas"] = -1 } }
   }
 
+  @Test func `a pod with invalid metadata and status can report and lose its finalizers`() throws {
+    var old = try create(pod())
+    old["metadata"]["finalizers"] = ["example.com/hold"]
+    old["metadata"]["ownerReferences"] = [["apiVersion": "v1", "kind": "Event", "name": "e", "uid": "e"]]
+    old["metadata"]["annotations"] = [Self.appArmor: "no profile", Self.mirror: "added later"]
+    old["status"]["conditions"] = [["type": "not a name", "status": "True"]]
+    old["status"]["hostIPs"] = [["ip": "no address"]]
+    for subresource in [nil, "status"] {
+      let new = try update(old, subresource) {
+        $0["metadata"]["finalizers"] = .null
+        $0["metadata"]["annotations"]["note"] = "a"
+        $0["status"]["phase"] = "Failed"
+      }
+      #expect(!new["metadata"].has("finalizers"))
+    }
+    #expect(try refusedFields(old, "status") { $0["status"]["podIP"] = "no address" } == ["status.podIPs[0]"])
+  }
+
+  @Test func `a static pod that only the API refuses still runs`() throws {
+    var pod = try create(pod())
+    pod["metadata"]["annotations"] = ["seccomp.security.alpha.kubernetes.io/pod": "no profile"]
+    #expect(throws: StatusError.self) { try resource(pod).validate(pod) }
+    try resource(pod).validate(staticPod: pod)
+  }
+
   @Test func `wrapped base64 is stored in one line, and is no change of an immutable secret`() throws {
     var secret = try create(object("v1", "Secret", #"{"immutable":true,"data":{"a":"YWJj\nYWJj\r\n"}}"#))
     #expect(secret["data"]["a"] == "YWJjYWJj")
     secret["data"]["a"] = "YWJj\nYWJj"
     #expect(try update(secret) { $0["metadata"]["labels"]["a"] = "b" }["data"]["a"] == "YWJjYWJj")
+  }
+
+  // MARK: Guards of pods
+
+  private static let mirror = "kubernetes.io/config.mirror"
+  private static let appArmor = "container.apparmor.security.beta.kubernetes.io/c"
+
+  private func refusedFields(_ old: Value, _ subresource: String?, _ change: (inout Value) -> Void) throws -> [String] {
+    do {
+      _ = try update(old, subresource, change)
+      return []
+    } catch let error as StatusError where error.code == 422 {
+      return try #require(error.details).causes.map(\.field)
+    }
+  }
+
+  @Test(arguments: [mirror, appArmor], [nil, "status", "resize", "ephemeralcontainers"])
+  func `no write adds, changes or removes a guarding annotation`(key: String, subresource: String?) throws {
+    for (before, after): (Value, Value) in [(.null, "unconfined"), ("runtime/default", "unconfined"), ("", .null)] {
+      var old = try create(pod(#"{"nodeName":"n"}"#))
+      old["metadata"]["annotations"][key] = before
+      func change(_ pod: inout Value) { pod["metadata"]["annotations"][key] = after }
+      if subresource == nil || subresource == "status" {
+        #expect(try refusedFields(old, subresource, change) == ["metadata.annotations[\(key)]"])
+      } else {
+        #expect(try update(old, subresource, change) == old)
+      }
+    }
+  }
+
+  @Test func `a terminated container runs again only where a kubelet restarts it`() throws {
+    let never = try create(pod(#"{"restartPolicy":"Never","initContainers":[{"name":"init","image":"i"}]}"#))
+    func restarts(_ name: Value = "c", code: Value = 0, _ edit: (inout Value) -> Void = { _ in }) throws -> Bool {
+      let list = name == "c" ? "containerStatuses" : "initContainerStatuses"
+      var old = never
+      edit(&old["spec"])
+      old["status"][list] = [["name": name, "image": "i", "state": ["terminated": ["exitCode": code]]]]
+      return try refusedFields(old, "status") {
+        $0["status"][list] = [["name": name, "restartCount": 1, "state": ["running": [:]]]]
+      }.isEmpty
+    }
+    func rule(_ action: Value) -> Value { [["action": action, "exitCodes": ["operator": "In", "values": [42]]]] }
+    #expect(try !restarts())
+    #expect(try restarts("init"))
+    #expect(try restarts { $0["restartPolicy"] = "OnFailure" })
+    #expect(try restarts { $0["containers"][0]["image"] = "j" })
+    #expect(try restarts(code: 42) { $0["containers"][0]["restartPolicyRules"] = rule("Restart") })
+    #expect(try !restarts(code: 1) { $0["containers"][0]["restartPolicyRules"] = rule("Restart") })
+    #expect(try restarts { $0["initContainers"][0]["restartPolicyRules"] = rule("RestartAllContainers") })
   }
 
   // MARK: Gates

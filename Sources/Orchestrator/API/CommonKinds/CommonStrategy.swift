@@ -37,6 +37,7 @@ package enum CommonStrategy {
   package static let service: any ResourceStrategy = ServiceStrategy()
   package static let serviceAccount: any ResourceStrategy = ServiceAccountStrategy()
   package static let statefulSet: any ResourceStrategy = StatefulSetStrategy()
+  package static let staticPod: any ResourceStrategy = PodStrategy(isStatic: true)
   package static let storageClass: any ResourceStrategy = StorageClassStrategy()
   package static let volumeAttachment: any ResourceStrategy = VolumeAttachmentStrategy()
   package static let volumeAttributesClass: any ResourceStrategy = VolumeAttributesClassStrategy()

@@ -60,7 +60,7 @@ struct ResourceClaimTemplateStrategy: ResourceStrategy {
   func validate(_ template: Value) -> [FieldError] {
     var validation = PodValidation()
     let (spec, path) = (template["spec"], FieldPath("spec"))
-    validation.validate(templateMetadata: spec["metadata"], path.child("metadata"))
+    validation.validate(claimTemplateMetadata: spec["metadata"], path.child("metadata"))
     validation.validate(deviceClaim: spec["spec"]["devices"], path.child("spec", "devices"))
     return validation.errors.all
   }
@@ -289,6 +289,15 @@ extension PodValidation {
       errors.append(.invalid(path, "<value omitted>", "must be a valid JSON object"))
     } else if data.json.count > DeviceLimits.textBytes {
       errors.append(.tooLong(path, limit: DeviceLimits.textBytes))
+    }
+  }
+
+  /// A controller creates the claim, so its template must not choose the claim's name, owners or finalizers.
+  mutating func validate(claimTemplateMetadata metadata: Value, _ path: FieldPath) {
+    validate(templateMetadata: metadata, path)
+    for member in metadata.members where member.key != "labels" && member.key != "annotations" && !member.value.isUnset
+    {
+      errors.append(.forbidden(path.child(member.key), "cannot be set"))
     }
   }
 

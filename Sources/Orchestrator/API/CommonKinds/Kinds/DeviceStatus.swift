@@ -4,18 +4,7 @@ import Primitives
 /// What drivers report of devices in a claim's status, and what a pod's status says of its devices.
 extension PodValidation {
   mutating func validate(deviceStatus device: Value, _ path: FieldPath) {
-    let conditions: FieldPath = path.child("conditions")
-    for (condition, path) in items(device["conditions"], conditions, limit: DeviceLimits.conditions, key: "type") {
-      check(condition["type"], path.child("type"), rule: Names.qualifiedNameProblems)
-      supported(condition["status"], ["False", "True", "Unknown"], path.child("status"))
-      notNegative(condition["observedGeneration"], path.child("observedGeneration"))
-      require(["lastTransitionTime"], of: condition, path)
-      required(condition["reason"], path.child("reason")) { reason in
-        let isName: Bool = reason.first?.isLetter == true && reason.last != "," && reason.last != ":"
-        return isName && Names.identifierProblems(reason.filter { $0 != "," && $0 != ":" }).isEmpty
-          ? [] : ["a condition reason must start with a letter and consist of alphanumeric characters or '_,:'"]
-      }
-    }
+    validate(conditions: device["conditions"], limit: DeviceLimits.conditions, path.child("conditions"))
     if device.has("data") { validate(driverData: device["data"], path.child("data")) }
     let (network, path): (Value, FieldPath) = (device["networkData"], path.child("networkData"))
     limit(network["interfaceName"], toBytes: DeviceLimits.interfaceBytes, path.child("interfaceName"))
@@ -46,18 +35,43 @@ extension PodValidation {
       let path: FieldPath = path.child("extendedResourceClaimStatus")
       check(claim["resourceClaimName"], path.child("resourceClaimName"), rule: TextRule.subdomain)
       require(["requestMappings"], of: claim, path)
+      let specs: [String: Value] = Self.byName(PodView(pod).initContainers + PodView(pod).containers)
       for (mapping, path) in items(claim["requestMappings"], path.child("requestMappings")) {
-        require(["containerName", "resourceName", "requestName"], of: mapping, path)
+        require(["containerName", "resourceName"], of: mapping, path)
+        required(mapping["requestName"], path.child("requestName"), rule: TextRule.label)
+        named(mapping["resourceName"], path.child("resourceName")) {
+          specs[mapping["containerName"].string ?? ""]?["resources"]["requests"].has($0) == true
+            ? [] : ["must match one of the container's resource requests"]
+        }
       }
     }
-    validateHealth(in: status, "initContainerStatuses", path)
-    validateHealth(in: status, "containerStatuses", path)
+    validateHealth(in: status, "initContainerStatuses", of: pod["spec"]["initContainers"], path)
+    validateHealth(in: status, "containerStatuses", of: pod["spec"]["containers"], path)
+    for (index, container) in status["ephemeralContainerStatuses"].elements.enumerated()
+    where container.has("allocatedResourcesStatus") {
+      let path: FieldPath = path.child("ephemeralContainerStatuses").index(index).child("allocatedResourcesStatus")
+      errors.append(.forbidden(path, "must not be specified in container status"))
+    }
   }
 
-  private mutating func validateHealth(in status: Value, _ list: String, _ path: FieldPath) {
+  /// A container's requests and claims, as `allocatedResourcesStatus` names them.
+  private static func resourceNames(of container: Value) -> Set<String> {
+    let claims: [String] = container["resources"]["claims"].elements.map { claim in
+      "claim:" + ["name", "request"].compactMap { claim[$0].string }.joined(separator: "/")
+    }
+    return Set(claims + container["resources"]["requests"].members.map(\.key))
+  }
+
+  private mutating func validateHealth(in status: Value, _ list: String, of containers: Value, _ path: FieldPath) {
+    var names: [String: Set<String>] = [:]
     for (index, container) in status[list].elements.enumerated() {
       guard let resources: Value = container.find("allocatedResourcesStatus") else { continue }
+      if names.isEmpty { names = Self.byName(containers.elements).mapValues(Self.resourceNames) }
       for (resource, path) in items(resources, path.child(list).index(index).child("allocatedResourcesStatus")) {
+        check(resource["name"], path.child("name")) {
+          names[container["name"].string ?? ""]?.contains($0) == false
+            ? ["must match one of the container's resource requests or claims"] : []
+        }
         for (device, path) in items(resource["resources"], path.child("resources"), key: "resourceID") {
           supported(device["health"], ["Healthy", "Unhealthy", "Unknown"], path.child("health"))
           limit(device["message"], toBytes: DeviceLimits.healthMessageBytes, path.child("message"))

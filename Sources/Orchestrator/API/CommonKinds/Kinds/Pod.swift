@@ -7,7 +7,10 @@ struct PodStrategy: VersionedStrategy {
   let hasGeneration = true
   let hasStatus = true
   let answersDeletedObject = true
-  let metadataFixedInStatus = ["ownerReferences"]
+  let metadataFixedInStatus = ["ownerReferences", "deletionTimestamp"]
+  /// A kubelet validates its manifest files without the rules that only guard the API, so that an upgrade stops no
+  /// static pod. The mirror pod must pass all rules.
+  var isStatic: Bool = false
 
   func applyDefaults(_ pod: inout Value) {
     pod["spec"].setDefault("enableServiceLinks", to: true)
@@ -22,6 +25,7 @@ struct PodStrategy: VersionedStrategy {
 
   func prepareForCreate(_ pod: inout Value) throws(StatusError) {
     try PodStrategy.resolveLabelKeys(&pod)
+    PodAnnotation.copyAppArmorProfiles(in: &pod)
     pod["metadata"]["generation"] = 1
     pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qosClass.rawValue)]
     let gates = pod["spec"]["schedulingGates"].elements
@@ -83,8 +87,11 @@ struct PodStrategy: VersionedStrategy {
     } else if pod["status"]["podIPs"][0]["ip"] != address {
       pod["status"]["podIPs"] = [["ip": address]]
     }
-    // Known from the specification, whatever the writer sends.
-    if pod["status"]["qosClass"].isEmpty {
+    // A kubelet may compute another class: a static pod lacks its mirror's LimitRange defaults, and the first release
+    // ignores pod-level resources.
+    if pod["status"]["qosClass"].isEmpty || old["spec"].has("resources")
+      || old["metadata"]["annotations"].has(PodAnnotation.mirror)
+    {
       pod["status"]["qosClass"] =
         old["status"]["qosClass"].isEmpty
         ? Value(PodView(old).qosClass.rawValue) : old["status"]["qosClass"]
@@ -93,9 +100,11 @@ struct PodStrategy: VersionedStrategy {
 
   /// `ephemeralcontainers`: who debugs adds containers, and changes nothing else. `resize`: nor does who resizes them.
   func prepareForUpdate(_ pod: inout Value, from old: Value, subresource: String) {
-    let spec = pod["spec"]
+    let (spec, metadata): (Value, Value) = (pod["spec"], pod["metadata"])
     pod = old
     pod["metadata"]["resourceVersion"] = .null
+    // Kubernetes takes these two from the request, and validation refuses another grace period.
+    for key in ["generateName", "deletionGracePeriodSeconds"] { pod["metadata"][key] = metadata[key] }
     if subresource == "resize" {
       PodResize.apply(spec, to: &pod["spec"])
       if version.has(.inPlacePodLevelResourcesVerticalScaling) { pod["spec"]["resources"] = spec["resources"] }
@@ -107,12 +116,16 @@ struct PodStrategy: VersionedStrategy {
 
   func validate(_ pod: Value) -> [FieldError] {
     var validation = PodValidation(version: version)
+    validation.isStatic = isStatic
     if !pod["spec"]["ephemeralContainers"].isEmpty {
       validation.errors.append(
         .forbidden(FieldPath("spec").child("ephemeralContainers"), "cannot be set on create"))
     }
     validation.validate(spec: pod["spec"], FieldPath("spec"), isPod: true)
-    validation.validateSystemAnnotations(pod)
+    if isStatic { return validation.errors.all }
+    validation.validateSystemAnnotations(pod, FieldPath("metadata.annotations"))
+    validation.validateProfilesMatch(pod, FieldPath("spec"))
+    validation.validateVolumes(ofPod: pod, FieldPath("spec.volumes"))
     return validation.errors.all
   }
 
@@ -131,13 +144,14 @@ struct PodStrategy: VersionedStrategy {
         .forbidden(path.child("initContainers"), "pod updates may not add or remove containers")
       ]
     }
+    var validation = PodValidation(isPod: true)
+    validation.validateAnnotationUpdate(pod, from: old)
     for list in ["containers", "initContainers"] {
       for (index, container) in pod["spec"][list].elements.enumerated() {
-        var validation = PodValidation(isPod: true)
         validation.validate(image: container["image"], path.child(list).index(index).child("image"))
-        errors += validation.errors.all
       }
     }
+    errors += validation.errors.all
     errors += deadlineProblems(pod, old, path.child("activeDeadlineSeconds"))
     errors += tolerationProblems(pod, old, path.child("tolerations"))
     // The rest must be as it was.
@@ -202,30 +216,16 @@ struct PodStrategy: VersionedStrategy {
   func validateStatusUpdate(_ pod: Value, from old: Value) -> [FieldError] {
     // A write of the status can't change them.
     if pod["spec"]["ephemeralContainers"] != old["spec"]["ephemeralContainers"] {
-      return EphemeralContainers.problems(pod["spec"], from: old["spec"])
+      if old["metadata"]["annotations"].has(PodAnnotation.mirror) {
+        return [.forbidden(.root, "static pods do not support ephemeral containers")]
+      }
+      return EphemeralContainers.problems(pod["spec"], from: old["spec"], at: version)
     }
     if pod["spec"] != old["spec"] { return PodResize.problems(pod, from: old, at: version) }
-    if let observed = pod["status"]["observedGeneration"].integer, observed < 0 {
-      return [.invalid(FieldPath("status.observedGeneration"), .integer(observed), "must be a non-negative integer")]
-    }
-    var validation: PodValidation = PodValidation()
-    validation.validate(devicesOfPod: pod, FieldPath("status"))
-    if !validation.errors.isEmpty { return validation.errors.all }
-    let node = old["spec"]["nodeName"]
-    if !node.isEmpty, let nominated: Value = pod["status"].find("nominatedNodeName"), !nominated.isEmpty,
-      nominated != old["status"]["nominatedNodeName"], version.has(.clearingNominatedNodeNameAfterBinding)
-    {
-      return [
-        .forbidden(FieldPath("status.nominatedNodeName"), "may not be set on pods that are already bound to a node")
-      ]
-    }
-    if node.isEmpty, !pod["status"]["nominatedNodeName"].isEmpty {
-      let path = FieldPath("status").child("nominatedNodeName")
-      return Names.subdomainProblems(pod["status"]["nominatedNodeName"].string ?? "").map {
-        .invalid(path, pod["status"]["nominatedNodeName"], $0)
-      }
-    }
-    return []
+    var validation: PodValidation = PodValidation(version: version)
+    validation.validateAnnotationUpdate(pod, from: old)
+    validation.validateStatus(ofPod: pod, from: old)
+    return validation.errors.all
   }
 }
 

@@ -9,7 +9,7 @@ enum EphemeralContainers {
   ]
 
   /// What is wrong with a pod's specification in which they were changed: they can only be added.
-  static func problems(_ spec: Value, from old: Value) -> [FieldError] {
+  static func problems(_ spec: Value, from old: Value, at version: KubernetesVersion) -> [FieldError] {
     let path = FieldPath("spec").child("ephemeralContainers")
     let containers = spec["ephemeralContainers"].elements
     var errors = FieldErrors()
@@ -30,15 +30,22 @@ enum EphemeralContainers {
     var taken = Set(others)
     let volumes = Set(spec["volumes"].elements.compactMap { $0["name"].string })
     let known = Set(old["ephemeralContainers"].elements.compactMap { $0["name"].string })
+    var validation = PodValidation(
+      hasOwnUsers: spec["hostUsers"] == false, isPod: true, version: version, podVolumes: spec["volumes"])
+    validation.validateDevices(spec, FieldPath("spec"))
+    validation.validateSystem(spec, FieldPath("spec"))
     for (index, container) in containers.enumerated() {
       let path = path.index(index)
       let name = container["name"].string ?? ""
       if !name.isEmpty, !taken.insert(name).inserted { errors.append(.duplicate(path.child("name"), .string(name))) }
       if known.contains(name) { continue }
-      var validation = PodValidation(hasOwnUsers: spec["hostUsers"] == false, isPod: true, podVolumes: spec["volumes"])
       validation.validateContainer(container, volumes, isHost: false, path)
-      errors += validation.errors.all
-      for key in forbidden where !container[key].isEmpty {
+      for (mount, path) in validation.items(container["volumeMounts"], path.child("volumeMounts")) {
+        for key in ["subPath", "subPathExpr"] where !mount[key].isEmpty {
+          errors.append(.forbidden(path.child(key), "cannot be set for an Ephemeral Container"))
+        }
+      }
+      for key in forbidden where key == "resources" ? !container[key].isEmpty : container.has(key) {
         errors.append(.forbidden(path.child(key), "cannot be set for an Ephemeral Container"))
       }
       let target = container["targetContainerName"].string ?? ""
@@ -46,6 +53,6 @@ enum EphemeralContainers {
         errors.append(.notFound(path.child("targetContainerName"), .string(target)))
       }
     }
-    return errors.all
+    return validation.errors.all + errors.all
   }
 }

@@ -97,7 +97,7 @@ public enum PodResize {
     if !whole["requests"].isEmpty || !whole["limits"].isEmpty, !version.has(.inPlacePodLevelResourcesVerticalScaling) {
       return "pods with pod-level resources cannot be resized"
     }
-    if pod["metadata"]["annotations"].has("kubernetes.io/config.mirror") { return "static pods cannot be resized" }
+    if pod["metadata"]["annotations"].has(PodAnnotation.mirror) { return "static pods cannot be resized" }
     if pod["spec"]["os"]["name"] == "windows" { return "windows pods cannot be resized" }
     return nil
   }

@@ -234,7 +234,10 @@ extension PodValidation {
     if let bracket = field.firstIndex(of: "[") {
       let map = String(field[..<bracket])
       if ["metadata.annotations", "metadata.labels"].contains(map), field.hasSuffix("']") {
-        return
+        if isStatic { return }
+        let rest: Substring = field[bracket...].dropLast(2)
+        let key: String = String(rest.hasPrefix("['") ? rest.dropFirst(2) : rest)
+        return check(Value(map == "metadata.labels" ? key : key.lowercased()), path, rule: Names.qualifiedNameProblems)
       }
     }
     if !PodValidation.podFields.contains(field) {

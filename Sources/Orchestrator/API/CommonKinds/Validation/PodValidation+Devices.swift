@@ -3,7 +3,7 @@ import KubeAPI
 /// Volumes that containers see as block devices (`volumeDevices`).
 extension PodValidation {
   mutating func validateDevices(_ spec: Value, _ path: FieldPath) {
-    let lists = ["initContainers", "containers"]
+    let lists = ["initContainers", "containers", "ephemeralContainers"]
     let hasDevices = lists.contains { list in spec[list].elements.contains { !$0["volumeDevices"].isEmpty } }
     if !hasDevices { return }
     var volumes: [String: Value] = [:]
@@ -16,6 +16,7 @@ extension PodValidation {
   }
 
   private mutating func validateDevices(of container: Value, _ volumes: [String: Value], _ path: FieldPath) {
+    if hasOwnUsers, !isStatic { errors.append(.forbidden(path, "when `hostUsers` is false")) }
     let mounts = container["volumeMounts"].elements
     let mounted = Set(mounts.compactMap { $0["name"].string })
     let mountPaths = Set(mounts.compactMap { $0["mountPath"].string })
@@ -38,7 +39,7 @@ extension PodValidation {
       }
       if place.isEmpty { errors.append(.required(placePath)) }
       if !places.insert(place).inserted { errors.append(.invalid(placePath, .string(place), "must be unique")) }
-      if place.split(separator: "/").contains("..") {
+      if !TextRule.noBacksteps(place).isEmpty {
         errors.append(.invalid(placePath, .string(place), "can not contain backsteps ('..')"))
       }
       if mounted.contains(name) {

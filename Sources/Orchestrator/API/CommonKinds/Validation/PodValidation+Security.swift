@@ -68,9 +68,7 @@ extension PodValidation {
     for field in ["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"] where isWindows && !spec[field].isNull {
       errors.append(.forbidden(path.child(field), rule))
     }
-    var owners = [(item: spec, path: path)]
-    for list in ["initContainers", "containers"] { owners += items(spec[list], path.child(list)) }
-    for (owner, path) in owners {
+    for (owner, path) in [(item: spec, path: path)] + containers(of: spec, path) {
       for field in isWindows ? Self.linuxFields : ["windowsOptions"] where owner["securityContext"].has(field) {
         errors.append(.forbidden(path.child("securityContext", field), rule))
       }

@@ -31,6 +31,31 @@ extension PodValidation {
     return names
   }
 
+  /// Checks the volumes that depend on the pod's name or service account, which a template doesn't have yet.
+  mutating func validateVolumes(ofPod pod: Value, _ path: FieldPath) {
+    let volumes: [Value] = pod["spec"]["volumes"].elements
+    var created: Set<String> = []
+    for (index, volume) in volumes.enumerated() where volume.has("ephemeral") {
+      let name: String = "\(pod["metadata"]["name"].string ?? "")-\(volume["name"].string ?? "")"
+      created.insert(name)
+      check(volume["name"], path.index(index).child("name")) { _ in
+        TextRule.subdomain(name).map { "PVC name \(quoted(name)): \($0)" }
+      }
+    }
+    let hasAccount: Bool = !pod["spec"]["serviceAccountName"].isEmpty
+    if created.isEmpty, hasAccount { return }
+    for (volume, path) in items(.array(volumes), path) {
+      named(volume["persistentVolumeClaim"]["claimName"], path.child("persistentVolumeClaim", "claimName")) {
+        created.contains($0) ? ["must not reference a PVC that gets created for an ephemeral volume"] : []
+      }
+      for (source, path) in items(volume["projected"]["sources"], path.child("projected", "sources"))
+      where !hasAccount && source.has("serviceAccountToken") {
+        errors.append(
+          .forbidden(path.child("serviceAccountToken"), "must not be specified when serviceAccountName is not set"))
+      }
+    }
+  }
+
   /// - Parameter sources: of one volume, which must have exactly one.
   mutating func validate(sources: [Value.Object.Member], _ path: FieldPath) {
     guard let source = sources.first else { return errors.append(.required(path, "must specify a volume type")) }
@@ -69,13 +94,13 @@ extension PodValidation {
     case "iscsi", "fc": inRange(value["lun"], 0...255, path.child("lun"))
     case "csi":
       errors += StorageDriver.problems(ofName: value["driver"], path.child("driver"))
-      if let secret = value.find("nodePublishSecretRef") {
-        require(["name"], of: secret, path.child("nodePublishSecretRef"))
+      if let secret = value.find("nodePublishSecretRef"), !isStatic {
+        required(secret["name"], path.child("nodePublishSecretRef", "name"), rule: TextRule.subdomain)
       }
     case "ephemeral":
       let (template, path) = (value["volumeClaimTemplate"], path.child("volumeClaimTemplate"))
       if template.isNull { return errors.append(.required(path)) }
-      validate(templateMetadata: template["metadata"], path.child("metadata"))
+      validate(claimTemplateMetadata: template["metadata"], path.child("metadata"))
       validate(volumeClaim: template["spec"], path.child("spec"))
     default: break
     }
@@ -154,7 +179,7 @@ extension PodValidation {
   private mutating func validateLocalPath(_ value: Value, _ path: FieldPath) {
     required(value, path) { text in
       TextRule.descendingPath(text)
-        + (text.hasPrefix("..") && !text.hasPrefix("../") ? ["must not start with '..'"] : [])
+        + (text.utf8.starts(with: "..".utf8) && !text.hasPrefix("../") ? ["must not start with '..'"] : [])
     }
   }
 }

@@ -20,6 +20,8 @@ package struct PodValidation {
   /// Whether each of the pod's volumes is an `emptyDir`, by name. It is filled when a `fileKeyRef` first asks.
   var emptyDirs: [String: Bool] = [:]
   var podVolumes: Value = .null
+  /// See `PodStrategy.isStatic`.
+  var isStatic: Bool = false
 
   package init(
     hasOwnUsers: Bool = false, isPod: Bool = false, version: KubernetesVersion = .oldest, podVolumes: Value = .null
@@ -34,6 +36,8 @@ package struct PodValidation {
     // Kubernetes leaves `metadata` out of these paths.
     validate(templateMetadata: template["metadata"], path)
     validate(spec: template["spec"], path.child("spec"), isPod: false)
+    validateSystemAnnotations(template, path.child("annotations"))
+    validateProfilesMatch(template, path.child("spec"))
     if !template["spec"]["ephemeralContainers"].isEmpty {
       errors.append(
         .forbidden(
@@ -189,19 +193,9 @@ package struct PodValidation {
     }
   }
 
-  mutating func validateSystemAnnotations(_ pod: Value) {
-    let key = "controller.kubernetes.io/pod-deletion-cost"
-    optional(pod["metadata"]["annotations"][key], FieldPath("metadata.annotations").key(key)) { text in
-      Int32(text).map { String($0) } == text ? [] : ["must be a 32bit integer"]
-    }
-    if pod["metadata"]["annotations"].has("kubernetes.io/config.mirror"),
-      pod["spec"]["nodeName"].isEmpty
-    {
-      errors.append(
-        .invalid(
-          FieldPath("metadata").child("annotations").key("kubernetes.io/config.mirror"), "",
-          "must set spec.nodeName if mirror pod annotation is set"))
-    }
+  /// The containers of all three lists, with their paths.
+  mutating func containers(of spec: Value, _ path: FieldPath) -> [(item: Value, path: FieldPath)] {
+    ["initContainers", "containers", "ephemeralContainers"].flatMap { items(spec[$0], path.child($0)) }
   }
 
   // MARK: Scheduling
@@ -250,7 +244,7 @@ package struct PodValidation {
     }
   }
 
-  private mutating func validateAffinity(_ affinity: Value, _ path: FieldPath) {
+  mutating func validateAffinity(_ affinity: Value, _ path: FieldPath) {
     let node = affinity["nodeAffinity"]
     let nodePath = path.child("nodeAffinity")
     let required = "requiredDuringSchedulingIgnoredDuringExecution"

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeSchema
 
 /// What may change of a pod that isn't to be scheduled yet: gates go one by one, and where the pod may go can only be
 /// narrowed. Source: Kubernetes, "Pod Scheduling Readiness".
@@ -19,8 +20,14 @@ enum SchedulingGates {
           path.child("schedulingGates").index(index).child("name"),
           "only deletion is allowed, but found new scheduling gate '\(name)'"))
     }
+    let gates: Value = spec["schedulingGates"]
     spec["schedulingGates"] = before
     if before.isEmpty { return errors.all }
+    var validation: PodValidation = PodValidation()
+    validation.distinct(.array(gates.elements.map { $0["name"] }), path.child("schedulingGates"))
+    validation.validateAffinity(spec["affinity"], path.child("affinity"))
+    errors += validation.errors.all
+    errors += MetadataValidation.validateLabels(spec["nodeSelector"], path.child("nodeSelector"))
     let selector = old["nodeSelector"]
     if selector.members.contains(where: { spec["nodeSelector"][$0.key] != $0.value }) {
       errors.append(
@@ -56,7 +63,8 @@ enum SchedulingGates {
       let isKept = ["matchExpressions", "matchFields"].allSatisfy {
         term[$0].elements.starts(with: known[$0].elements)
       }
-      return isKept
+      // An empty term matches no node, so a requirement in it would widen the choice.
+      return isKept && (!known.isEmpty || term.isEmpty)
         ? nil
         : .invalid(
           path.index(index), term, "only additions are allowed (no mutations or deletions)")

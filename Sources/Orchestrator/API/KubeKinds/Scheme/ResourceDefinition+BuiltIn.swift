@@ -12,6 +12,11 @@ extension ResourceDefinition {
     core + apps + autoscaling + batch + others + networking + access + storageClasses
     + storageDrivers + webhooks + mutatingPolicies + [runtimeClass] + devices + flowControl + [apiService]
 
+  /// Validates a pod from a kubelet's manifest file.
+  public func validate(staticPod pod: Value) throws(StatusError) {
+    try validate(pod, by: CommonStrategy.staticPod.at(version))
+  }
+
   static let readAndWrite = ["get", "patch", "update"]
 
   static func schema(_ name: String) -> Schema {

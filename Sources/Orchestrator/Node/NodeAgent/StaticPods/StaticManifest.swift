@@ -72,7 +72,7 @@ struct StaticManifest: Sendable {
       pod["spec"]["tolerations"].append(["operator": "Exists", "effect": "NoExecute"])
       pod["status"] = ["phase": "Pending"]
       definition.applyDefaults(&pod)
-      try definition.validate(pod)
+      try definition.validate(staticPod: pod)
       object = pod
     } catch let failure as Failure {
       throw failure
