@@ -52,6 +52,7 @@ final class FetchedEndpoints: Sendable {
   }
 
   private func ask(_ service: ObjectKey) async -> [Value]? {
+    guard URLPath.canAddress(service.namespace), URLPath.canAddress(service.name) else { return [] }
     do {
       let endpoints = try await within(Limits.patience) { [client] in
         try await client.get(.endpoints, namespace: service.namespace, name: service.name)

@@ -121,6 +121,7 @@ final class CertificateWatcher: Sendable {
   private func read(_ key: ObjectKey) async throws {
     let (isNamed, isStarting) = state.withLock { ($0.certificates.needs(key), $0.isStarting) }
     guard isNamed else { return }
+    guard URLPath.canAddress(key.name) else { return change { $0.update(secret: key, .missing) } }
     if isStarting, let listed = secrets.get(key) { return take(listed, key) }
     do {
       take(try await client.get(.secrets, namespace: key.namespace, name: key.name), key)

@@ -94,7 +94,7 @@ final class PasswordWatcher: Sendable {
     do {
       let list = try await client.list(
         .secrets, namespace: key.namespace, labelSelector: TLSSecret.selector,
-        fieldSelector: "metadata.name=\(key.secret.name)")
+        fieldSelector: FieldSelector.text(name: key.secret.name))
       return list["items"].elements.first
     } catch let error as StatusError where [403, 404].contains(error.code) {
       return nil
