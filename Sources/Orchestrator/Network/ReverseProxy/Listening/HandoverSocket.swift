@@ -132,7 +132,10 @@ public final class HandoverSocket: Sendable {
     unlink(directory + name)
     let listener = clinux_listen(directory, name, 4)
     guard listener >= 0 else { throw Failure(-listener) }
-    chmod(directory + name, 0o600)
+    guard chmod(directory + name, 0o600) == 0 else {
+      defer { close(listener) }
+      throw Failure(errno)
+    }
     return listener
   }
 
