@@ -41,7 +41,7 @@ struct HostCertificates<Certificate> {
   /// - Returns: the Secrets that it names.
   mutating func update(_ key: ObjectKey, to ingress: IngressView?) -> Set<ObjectKey> {
     let new = (ingress?.certificates ?? []).flatMap { secret, hosts in
-      hosts.map {
+      hosts.filter { ingress?.holds(.certificate, of: $0) == true }.map {
         Claims<String, ObjectKey>.Claim(subject: $0, value: ObjectKey(namespace: key.namespace, name: secret))
       }
     }

@@ -97,8 +97,8 @@ public struct IngressServer: Sendable {
   private func record(of sockets: ProxyPorts) -> IngressPorts {
     var own = IngressPorts(
       http: ports.first { !$0.isTLS }?.number ?? 0, https: ports.first(where: \.isTLS)?.number ?? 0)
-    for port in sockets.openPorts where [nil, "0.0.0.0", "::"].contains(port.address) {
-      own.states[port.number] = .held
+    for port in sockets.openPorts {
+      own.states[port.number] = [nil, "0.0.0.0", "::"].contains(port.address) ? .held : .bound
     }
     for port in sockets.failedPorts { own.states[port.number] = .failed }
     return own

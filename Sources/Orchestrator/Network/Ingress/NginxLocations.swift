@@ -54,22 +54,23 @@ struct NginxLocations {
     var rules: [Rule] = []
     /// Its hosts, if it was written for ingress-nginx.
     var hosts: Set<String> = []
-    /// The `app-root` redirect, which takes `/` on these hosts even if a rule has that path.
-    var appRoot: RouteChange.Target?
+    /// By host, the `app-root` redirect, which takes `/` even if a rule has that path.
+    var appRoots: [String: RouteChange.Target] = [:]
   }
 
   fileprivate typealias Route = RouteChange.Route
   fileprivate typealias Entry = (route: Route, target: RouteChange.Target)
 
   private var rules: Claims<String, Rule> = Claims()
-  /// By host, the `appRoot` of each Ingress that was written for ingress-nginx.
+  /// By host, the `app-root` of each Ingress that was written for ingress-nginx.
   private var users: Claims<String, RouteChange.Target?> = Claims()
   private var changedHosts: Set<String> = []
 
   /// - Parameter age: nil for an Ingress that is gone.
   mutating func update(_ key: ObjectKey, to share: Share, age: Age?) {
     let oldRules = rules.replace(of: key, by: share.rules.map { .init(subject: $0.host, value: $0) }, age: age)
-    let oldUses = users.replace(of: key, by: share.hosts.map { .init(subject: $0, value: share.appRoot) }, age: age)
+    let oldUses = users.replace(
+      of: key, by: share.hosts.map { .init(subject: $0, value: share.appRoots[$0]) }, age: age)
     changedHosts.formUnion(share.hosts.union(oldUses.map(\.subject)))
     for host in oldRules.map(\.subject) + share.rules.map(\.host) where !users[host].isEmpty {
       changedHosts.insert(host)

@@ -10,6 +10,7 @@ import ReverseProxy
 /// Ingress or Service. Where Ingresses claim the same host and path, the oldest wins. A backend that can't be resolved
 /// keeps its route and has no endpoints, and so does an Ingress that is closed (`IngressSettings`): their requests get
 /// 503 and must not fall to another route. Hosts with an Ingress for ingress-nginx also get `NginxLocations`.
+/// A claim that `IngressOwners` has refused leaves no trace in the routes.
 struct RoutePlan {
   private typealias Route = RouteChange.Route
 
@@ -115,16 +116,20 @@ struct RoutePlan {
       }
       var route = RouteChange.Target(backend: target?.name ?? closed)
       route.policy = target == nil ? closedPolicy : RouteFilter.policy(for: path, of: ingress, settings, context)
+      route.owner = ingress.namespace
       return (target, route)
     }
     if settings.foreign.closesHosts {
-      for host in Set(ingress.hosts) { claim(Route(host: host, match: .wholeHost), content(nil)) }
+      for host in Set(ingress.hosts) where ingress.holds(.pattern, of: host) {
+        claim(Route(host: host, match: .wholeHost), content(nil))
+      }
     }
     // A canary gets no routes. It has no access control of its own, because it is only meant to receive requests that
     // its main Ingress has admitted.
     if settings.isCanary { return claims }
-    for path in ingress.paths {
-      var own = content(path.backend, at: path)
+    let paths = ingress.paths.filter { ingress.refusals[IngressClaim($0, settings)]?.removesRoute != true }
+    for path in paths {
+      var own = content(ingress.refusals[IngressClaim(path, settings)] == nil ? path.backend : nil, at: path)
       let start = isClosed ? literalStart(ofPattern: path.path) : nil
       if let source = settings.patternSource(of: path) {
         // An invalid pattern falls back to its literal prefix, so that it keeps its precedence among the other
@@ -140,12 +145,19 @@ struct RoutePlan {
       if let start { claim(Route(host: path.host, path: start, match: .patternStart), content(nil)) }
     }
     if let own = ingress.defaultBackend.map({ content($0) }) {
-      for host in Set(ingress.hosts + [""]) { claim(Route(host: host, match: .fallback), own) }
+      for host in Set(ingress.hosts + [""]) where ingress.holds(.defaultBackend, of: host) {
+        let isOpen = ingress.refusals[IngressClaim(.defaultBackend, of: host)] == nil
+        claim(Route(host: host, match: .fallback), isOpen ? own : content(nil))
+      }
     }
-    if settings.isForNginx { share.hosts = Set(ingress.hosts) }
+    guard settings.isForNginx else { return claims }
+    let roots = ingress.hosts.filter { ingress.holds(.exact, of: $0) }
+    share.hosts = Set(roots).subtracting(ingress.paths.map(\.host)).union(paths.map(\.host))
     if settings.nginx.appRoot != nil {
-      share.appRoot = RouteChange.Target(backend: closed)
-      share.appRoot?.policy = RouteFilter.policy(for: nil, of: ingress, settings, context, isAppRoot: true)
+      var target = RouteChange.Target(backend: closed)
+      target.policy = RouteFilter.policy(for: nil, of: ingress, settings, context, isAppRoot: true)
+      target.owner = ingress.namespace
+      for host in roots { share.appRoots[host] = target }
     }
     return claims
   }

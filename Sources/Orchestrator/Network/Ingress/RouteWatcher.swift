@@ -63,8 +63,9 @@ final class RouteWatcher: Sendable {
         redirectsToHTTPS: options.redirectsToHTTPS, hasCertificate: { proxy.hasCertificate(for: $0) },
         passwords: passwords, auth: AuthClient(log: log) { self.address(ofService: $0) })
       var (plan, reported): (RoutePlan, Bool?) = (RoutePlan(context), nil)
+      var owners = IngressOwners()
       for await _ in changes {
-        let needsPorts = await update(&plan, certificates, proxy)
+        let needsPorts = await update(&plan, &owners, certificates, proxy)
         guard certificates.isLoaded, passwords.isLoaded, reported != needsPorts else { continue }
         reported = needsPorts
         loaded(needsPorts)
@@ -75,15 +76,22 @@ final class RouteWatcher: Sendable {
   /// Applies what is pending.
   ///
   /// - Returns: whether there is an Ingress to serve. Until then the ports are left to others.
-  private func update(_ plan: inout RoutePlan, _ certificates: CertificateWatcher, _ proxy: ProxyServer) async -> Bool {
+  private func update(
+    _ plan: inout RoutePlan, _ owners: inout IngressOwners, _ certificates: CertificateWatcher, _ proxy: ProxyServer
+  ) async -> Bool {
     var changed = pending.withLock { pending in
       defer { pending = Pending() }
       return pending
     }
     if changed.hasClasses { changed.ingresses.formUnion(ingresses.unordered().map { ObjectKey($0) }) }
     let known = IngressClasses(classes.list())
-    let updates: [(key: ObjectKey, ingress: IngressView?)] = changed.ingresses.map { key in
-      (key, ingresses.get(key).map(IngressView.init).flatMap { known.serves($0) ? $0 : nil })
+    for key in changed.ingresses {
+      owners.update(
+        IngressOwners.Key(namespace: key.namespace, name: key.name),
+        to: ingresses.get(key).map(IngressView.init).flatMap { known.serves($0) ? $0 : nil })
+    }
+    let updates: [(key: ObjectKey, ingress: IngressView?)] = owners.settle(known).map { key in
+      (ObjectKey(namespace: key.namespace, name: key.name), owners[key])
     }
     certificates.update(updates)
     for (key, ingress) in updates {
@@ -123,7 +131,9 @@ final class RouteWatcher: Sendable {
       }
       note { $0.ingresses.insert(ObjectKey(change.object)) }
     }
-    classes.addHandler { _ in note { $0.hasClasses = true } }
+    classes.addHandler { change in
+      note { if IngressClasses.affectsIngresses(change.versions) { $0.hasClasses = true } }
+    }
     services.addHandler { change in note { $0.services.insert(ObjectKey(change.object)) } }
     slices.addHandler { change in
       note { pending in

@@ -8,12 +8,29 @@ public struct IngressClasses: Sendable {
   private static let defaultAnnotation = "ingressclass.kubernetes.io/is-default-class"
   /// The annotation that marks our class while another class has replaced it as the default.
   private static let asideAnnotation = "martlet.io/stepped-aside"
+  /// The annotation of our class that lists the Services that may take the built-in Ingress's ports.
+  public static let yieldAnnotation: String = "martlet.io/yield-ports-to"
 
   private let classes: [AnyObjectView]
 
   public init(_ classes: [Value]) { self.classes = classes.map(AnyObjectView.init) }
 
   public func contains(_ name: String) -> Bool { classes.contains { $0.name == name } }
+
+  /// The IngressClass `martlet`; null while it doesn't exist.
+  public var own: Value { classes.first { $0.name == Self.name }?.object ?? .null }
+
+  /// The Services, as `namespace/name`, that may take the built-in Ingress's ports.
+  public var yieldsPortsTo: [String] {
+    AnnotationReader.items(own["metadata"]["annotations"][Self.yieldAnnotation].string ?? "")
+  }
+
+  /// Whether a change of a class may change which Ingresses Martlet serves. A class's controller is immutable.
+  ///
+  /// - Parameter versions: the class, and for an update also its previous version.
+  public static func affectsIngresses(_ versions: [Value]) -> Bool {
+    Set(versions.map { isDefault(AnyObjectView($0)) }).count == versions.count
+  }
 
   /// Whether another controller's class is the default.
   public var hasForeignDefault: Bool { classes.contains { Self.isDefault($0) && !Self.isOurs($0) } }

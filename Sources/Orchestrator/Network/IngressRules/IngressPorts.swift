@@ -11,6 +11,8 @@ public struct IngressPorts: Sendable, Hashable {
   public enum State: String, Sendable {
     /// The Ingress listens at all of the node's addresses, so nothing else can.
     case held
+    /// The Ingress listens at one address.
+    case bound
     /// The Ingress can't listen on the port.
     case failed
   }

@@ -22,6 +22,13 @@ public enum IngressProblem: Error, Hashable, Sendable {
   case portTaken(Int, holder: String, addresses: Int, of: Int)
   /// The Ingress listens on a port that a `hostNetwork` pod declares.
   case portWanted(Int, pod: String)
+  /// - Parameter holder: the namespace that has `held`.
+  case claimRefused(IngressClaim, holder: String, held: IngressClaim)
+  /// The claim is closed, because an overlapping claim of its namespace that has access control was refused.
+  case protectionRefused(IngressClaim, protection: IngressClaim)
+
+  /// Whether a claim with this problem gets no route, not even a closed one.
+  public var removesRoute: Bool { if case .claimRefused = self { true } else { false } }
 
   public var reason: String {
     switch self {
@@ -39,6 +46,7 @@ public enum IngressProblem: Error, Hashable, Sendable {
     case .missingProtection, .missingServiceProtection: "UnsupportedProtection"
     case .portTaken: "IngressPortTaken"
     case .portWanted: "IngressPortConflict"
+    case .claimRefused, .protectionRefused: "HostInUse"
     }
   }
 
@@ -72,6 +80,12 @@ public enum IngressProblem: Error, Hashable, Sendable {
         + "Ingress"
     case .portWanted(let port, let pod):
       "\(pod) uses its node's network and can't listen on port \(port), where this Ingress is served"
+    case .claimRefused(let claim, let holder, let held):
+      "This Ingress doesn't get \(claim) while namespace \(holder) serves \(held)"
+        + (claim == held ? "" : ". An Ingress there can allow it by the annotation \(IngressOwners.sharingAnnotation)")
+    case .protectionRefused(let claim, let protection):
+      "Requests for \(claim) get 503: this namespace's access control for \(protection) overlaps another namespace's "
+        + "paths, and can't be applied"
     }
   }
 
@@ -82,6 +96,17 @@ public enum IngressProblem: Error, Hashable, Sendable {
 }
 
 extension IngressView {
+  /// How many refused claims of one Ingress are reported.
+  private static let reportedRefusals: Int = 5
+
+  /// The first refusals. An Ingress with hosts is the default backend for other hosts only as a last resort, so losing
+  /// that role is no problem.
+  public var conflicts: [IngressProblem] {
+    let lastResort = hosts.isEmpty || hosts.contains("") ? nil : IngressClaim(.defaultBackend, of: "")
+    return refusals.filter { $0.key != lastResort }.sorted { ($0.key.host, $0.key.word) < ($1.key.host, $1.key.word) }
+      .prefix(Self.reportedRefusals).map(\.value)
+  }
+
   /// What is wrong with an Ingress of our class, each problem once.
   ///
   /// - Parameters:
@@ -91,7 +116,7 @@ extension IngressView {
   public func problems(now: Timestamp, service: (String) -> Value?, secret: (String) -> Value?) -> [IngressProblem] {
     let settings = IngressSettings(self)
     let foreign = settings.foreign
-    var problems = settings.problems
+    var problems = conflicts + settings.problems
     if let problem = settings.nginx.passwords.flatMap({ $0.problem(in: secret($0.name)) }) { problems.append(problem) }
     for backend in backends {
       do { _ = try backend.port(of: service(backend.service)) } catch { problems.append(error) }

@@ -49,8 +49,17 @@ public struct IngressView: ObjectView {
   }
 
   public let object: Value
+  /// The claims that must not be served, from `IngressOwners`.
+  public var refusals: [IngressClaim: IngressProblem] = [:]
 
   public init(_ object: Value) { self.object = object }
+
+  public var ownerKey: IngressOwners.Key { IngressOwners.Key(namespace: namespace, name: name) }
+
+  /// Whether the Ingress may use its claim of this kind at a host's root.
+  public func holds(_ kind: IngressClaim.Kind, of host: String) -> Bool {
+    refusals[IngressClaim(kind, of: host)]?.removesRoute != true
+  }
 
   /// The older annotation comes first. Source: Kubernetes' API reference, `IngressSpec`.
   public var className: String? {

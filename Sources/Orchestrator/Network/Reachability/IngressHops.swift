@@ -5,25 +5,34 @@ import Primitives
 
 /// The hops from an Ingress to its Services. `IngressRules` decides, as it does for the controller.
 struct IngressHops {
-  private let ingress: IngressView
+  private var ingress: IngressView
   private let settings: IngressSettings
   private let readings: Readings
   private let now: Timestamp
   /// The cluster's IngressClasses. Empty if the caller may not list them: the class `martlet` then counts as ours, and
   /// the hop is unknown.
   private let classes: IngressClasses
+  /// Empty if the caller may not list the IngressClasses and the Ingresses of all namespaces.
+  private var owners: IngressOwners = IngressOwners()
 
   init(_ object: Value, _ readings: Readings, now: Timestamp) {
     ingress = IngressView(object)
     settings = IngressSettings(ingress)
     (self.readings, self.now) = (readings, now)
     classes = IngressClasses((try? readings.all(.ingressclasses)) ?? [])
+    guard isOurs, !classes.own.isNull, let all = try? readings.all(.ingresses) else { return }
+    for other in all.map(IngressView.init) where classes.serves(other) { owners.update(other.ownerKey, to: other) }
+    owners.settle(classes)
+    ingress.refusals = owners.refusals(of: ingress.ownerKey)
   }
 
   private var isOurs: Bool { classes.serves(ingress) }
 
   var routes: [Trace.Route] {
     var first = [Hop("Class", judge: ingressClass), Hop("Address", judge: address)]
+    if case let conflicts = ingress.conflicts.map({ $0.message + "." }), !conflicts.isEmpty {
+      first.insert(Hop("Host") { Hop(.broken, conflicts.joined(separator: " ")) }, at: 1)
+    }
     if isOurs { first.append(Hop("Annotations", judge: annotations)) }
     if ingress.backends.isEmpty { first.append(Hop("Rule") { Hop(.broken, "No rule has a path and a backend.") }) }
     let rivals = isOurs ? rivals() : (ingresses: [], caveat: "")
@@ -61,7 +70,9 @@ struct IngressHops {
     let addresses = ingress.object.balancerAddresses
     guard !addresses.isEmpty else {
       return Hop(
-        .broken, "The Ingress has no address: no controller has taken it, no node is ready, or its ports are taken.")
+        .broken,
+        "The Ingress has no address: no controller has taken it, no node is ready, its ports are taken, or another "
+          + "namespace serves its paths. See the Ingress's events.")
     }
     let failed = ingress.object["status"]["loadBalancer"]["ingress"].elements.flatMap { $0["ports"].elements }
       .filter { $0.has("error") }.map { $0["port"].portText }
@@ -105,7 +116,7 @@ struct IngressHops {
     let everywhere = try? readings.all(.ingresses)
     let found = everywhere ?? (try? readings.all(.ingresses, in: ingress.namespace))
     let hosts = Set(ingress.hosts)
-    let sharing = (found ?? []).map(IngressView.init).filter {
+    let sharing = (found ?? []).map(IngressView.init).map { owners[$0.ownerKey] ?? $0 }.filter {
       $0.key != ingress.key && classes.serves($0) && !hosts.isDisjoint(with: $0.hosts)
     }
     let unseen = found == nil ? "Other Ingresses" : "Other namespaces"
@@ -115,6 +126,7 @@ struct IngressHops {
   }
 
   private func rule(_ path: IngressView.Path, _ rivals: Rivals) -> Hop {
+    if let refusal = ingress.refusals[IngressClaim(path, settings)] { return Hop(.broken, refusal.message + ".") }
     func rank(_ view: IngressView, _ settings: IngressSettings) -> (Int, Int64, String, String) {
       (settings.isCanary ? 1 : 0, view.creationTime?.secondsSinceEpoch ?? 0, view.namespace, view.name)
     }
@@ -124,14 +136,16 @@ struct IngressHops {
           ? other.path.split(separator: "/") == path.path.split(separator: "/") : other.path == path.path)
     }
     for (other, its) in rivals.ingresses.sorted(by: { rank($0.view, $0.settings) < rank($1.view, $1.settings) }) {
-      if its.foreign.closesHosts, other.hosts.contains(path.host) {
+      if its.foreign.closesHosts, other.hosts.contains(path.host), other.holds(.pattern, of: path.host) {
         return Hop(
           .broken,
           "The whole host answers 503: Ingress \(other.key) asks for access control that Martlet doesn't enforce."
         )
         .about("Ingress", [other])
       }
-      if rank(other, its) < rank(ingress, settings), other.paths.contains(where: isSame) {
+      if rank(other, its) < rank(ingress, settings), other.paths.contains(where: isSame),
+        other.refusals[IngressClaim(path, its)] == nil
+      {
         return Hop(.broken, "Ingress \(other.key) has the same host and path and comes first, so it gets the requests.")
           .about("Ingress", [other])
       }
@@ -149,6 +163,9 @@ struct IngressHops {
   private func certificate(for host: String) throws -> Hop {
     func covers(_ name: String) -> Bool {
       name == host || name.hasPrefix("*.") && name.dropFirst() == host.drop { $0 != "." }
+    }
+    if let refusal = ingress.refusals[IngressClaim(.certificate, of: host)] {
+      return Hop(.broken, refusal.message + ".")
     }
     let entries = ingress.certificates
     guard

@@ -82,6 +82,9 @@ struct ReleasedClusterTests {
     object["status"] = nil
     var metadata = object["metadata"] as? [String: Any] ?? [:]
     for field in ["resourceVersion", "managedFields"] { metadata[field] = nil }
+    metadata["annotations"] = (metadata["annotations"] as? [String: Any])?.filter {
+      $0.key != "martlet.io/ingress-owners"
+    }
     object["metadata"] = metadata
     // The CA may have been replaced.
     let certificates = ["cluster-info", "extension-apiserver-authentication", "kube-root-ca.crt"]

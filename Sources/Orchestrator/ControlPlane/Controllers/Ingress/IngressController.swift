@@ -2,10 +2,12 @@ import HostEnvironment
 import IngressRules
 import KubeAPI
 import KubeClient
+import Logging
 import Synchronization
 
-/// Does once for the cluster what the nodes' `martlet ingress` would each do: keeps the IngressClass `martlet`, writes
-/// the nodes' addresses into the status of its Ingresses, and reports the Ingresses' problems as events.
+/// Does once for the cluster what the nodes' `martlet ingress` would each do: keeps the IngressClass `martlet` with
+/// the record of `IngressOwners`, writes the nodes' addresses into the status of its Ingresses, and reports the
+/// Ingresses' problems as events.
 final class IngressController: Sendable {
   private enum Key: Hashable {
     case ownClass
@@ -28,6 +30,8 @@ final class IngressController: Sendable {
   /// The interval at which Ingresses are rechecked and their events repeated. Events expire after an hour, and
   /// certificates expire without any change to an object.
   private static let repetition = Duration.seconds(1_800)
+  /// The delay that batches writes of the record of owners, each of which every node reads.
+  private static let recordBatching: Duration = .milliseconds(200)
   /// Services, by `IngressReach.outsidePorts`.
   private static let byOutsidePort: String = "outside port"
   /// Pods, by `IngressReach.sockets`.
@@ -38,6 +42,9 @@ final class IngressController: Sendable {
   private let classes: Informer
   private let queue = WorkQueue<Key>()
   private let reports = Mutex<[ObjectKey: Report]>([:])
+  private let owners: Mutex<IngressOwners> = Mutex(IngressOwners())
+  /// The Ingresses that have changed since `owners` was last settled.
+  private let unsettled: Mutex<Set<ObjectKey>> = Mutex([])
   /// Nil until it is first needed.
   private let reach: Mutex<IngressReach?> = Mutex(nil)
   /// When each object that competes for a port last got an event, by uid, port and reason. Entries expire after
@@ -45,18 +52,15 @@ final class IngressController: Sendable {
   private let warnedHolders: Mutex<[String: MonotonicTime]> = Mutex([:])
 
   init(_ context: ControllerContext) {
-    func networking(_ kind: String, _ plural: String, isNamespaced: Bool) -> Informer {
-      let kind = GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: kind)
-      return context.informer(ResourceType(kind, plural: plural, isNamespaced: isNamespaced))
-    }
     self.context = context
-    ingresses = networking("Ingress", "ingresses", isNamespaced: true)
-    classes = networking("IngressClass", "ingressclasses", isNamespaced: false)
+    ingresses = context.informer(.ingresses)
+    classes = context.informer(.ingressClasses)
     queue.add(.ownClass)
-    ingresses.addHandler { self.look(at: [$0.object]) }
-    classes.addHandler { _ in
+    ingresses.addHandler { self.noteChange(of: [$0.object]) }
+    classes.addHandler { change in
+      guard IngressClasses.affectsIngresses(change.versions) else { return self.noteChange(of: []) }
+      self.noteChange(of: self.ingresses.list())
       self.queue.add(.ownClass)
-      self.look(at: self.ingresses.list())
     }
     followReach()
     follow(.services) { $0.backends.map(\.service) }
@@ -125,8 +129,38 @@ final class IngressController: Sendable {
     for ingress in ingresses { queue.add(.ingress(ObjectKey(ingress)), after: Self.patience) }
   }
 
+  private func noteChange(of ingresses: [Value]) {
+    unsettled.withLock { $0.formUnion(ingresses.map { ObjectKey($0) }) }
+    queue.add(.ownClass, after: Self.recordBatching)
+  }
+
+  /// Brings `owners` up to date, queues the Ingresses that are affected, and returns the record.
+  private func settleOwners(of changed: Set<ObjectKey>, _ known: IngressClasses) -> String {
+    let (affected, record) = owners.withLock { owners in
+      for key in changed {
+        let ingress = ingresses.get(key).map(IngressView.init).flatMap { known.serves($0) ? $0 : nil }
+        owners.update(IngressOwners.Key(namespace: key.namespace, name: key.name), to: ingress)
+      }
+      return (owners.settle(known), owners.record)
+    }
+    for key in affected {
+      queue.add(.ingress(ObjectKey(namespace: key.namespace, name: key.name)), after: Self.patience)
+    }
+    if !record.truncated.isEmpty {
+      context.log.warning(
+        "the record of Ingress owners is full: only their age protects some Ingresses of {namespaces}",
+        metadata: ["namespaces": "\(record.truncated.sorted().prefix(10))"])
+    }
+    return record.text
+  }
+
   private func keepClass() async throws {
-    guard let wanted = IngressClasses(classes.list()).update else { return }
+    // The classes are read last, so that they are as new as the change that has unsettled an Ingress.
+    let changed = unsettled.withLock { exchange(&$0, with: []) }
+    let known = IngressClasses(classes.list())
+    var wanted = known.update ?? known.own
+    wanted["metadata"]["annotations"][IngressOwners.recordAnnotation] = Value(settleOwners(of: changed, known))
+    if wanted == known.own { return }
     do {
       if AnyObjectView(wanted).uid.isEmpty {
         try await context.client.create(classes.type, wanted)
@@ -139,7 +173,11 @@ final class IngressController: Sendable {
   }
 
   private func reconcile(_ key: ObjectKey) async throws {
-    guard let ingress = ingresses.get(key).map(IngressView.init) else { return reports.withLock { $0[key] = nil } }
+    guard var ingress = ingresses.get(key).map(IngressView.init) else { return reports.withLock { $0[key] = nil } }
+    let (refusals, isRefused) = owners.withLock {
+      ($0.refusals(of: ingress.ownerKey), $0.refusesAllPaths(of: ingress.ownerKey))
+    }
+    ingress.refusals = refusals
     let known = IngressClasses(classes.list())
     let isOurs = known.serves(ingress)
     var report = reports.withLock { $0[key] }.flatMap { $0.uid == ingress.uid ? $0 : nil } ?? Report(uid: ingress.uid)
@@ -151,7 +189,7 @@ final class IngressController: Sendable {
     if isOurs || !report.problems.isEmpty { queue.add(.ingress(key), after: Self.repetition) }
 
     let current = Value.array(ingress.object["status"]["loadBalancer"]["ingress"].elements)
-    let wanted = isOurs ? outcome.status : []
+    let wanted = isOurs && !isRefused ? outcome.status : []
     // If Martlet no longer serves the Ingress, clear its status only if it still holds the addresses that we wrote.
     if current != wanted, isOurs || current == report.addresses {
       var changed = ingress.object
@@ -212,4 +250,13 @@ final class IngressController: Sendable {
     }
     report.problems = problems
   }
+}
+
+extension ResourceType {
+  static let ingresses: ResourceType = ResourceType(
+    GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "Ingress"), plural: "ingresses",
+    isNamespaced: true)
+  static let ingressClasses: ResourceType = ResourceType(
+    GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "IngressClass"), plural: "ingressclasses",
+    isNamespaced: false)
 }

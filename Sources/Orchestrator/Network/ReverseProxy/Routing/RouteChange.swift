@@ -48,6 +48,8 @@ public struct RouteChange: Sendable {
     /// Enables patterns for all routes of the host, and makes the literal ones ignore case. A literal route that has
     /// this set is only a placeholder for the corresponding `pattern` route, and matches nothing.
     public var enablesPatterns: Bool = false
+    /// A host's default backend comes before other owners' rules for a wildcard or for all hosts.
+    public var owner: String = ""
 
     public init(backend: String) { self.backend = backend }
   }

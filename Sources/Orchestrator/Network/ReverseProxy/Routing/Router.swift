@@ -17,9 +17,11 @@ final class Destination {
   fileprivate let pattern: BytePattern?
   fileprivate let enablesPatterns: Bool
   fileprivate let strictness: Strictness
+  fileprivate let owner: String
 
   init(_ target: RouteChange.Target, service: Service) {
     (self.service, policy, pattern, enablesPatterns) = (service, target.policy, target.pattern, target.enablesPatterns)
+    owner = target.owner
     strictness =
       target.policy.map { $0.protection == nil ? .limited : $0.filter == nil ? .closed : .protected } ?? .open
   }
@@ -133,12 +135,22 @@ struct Router {
     var wildcard: Site? { host.firstIndex(of: UInt8(ascii: ".")).flatMap { site(host.part($0, host.count)) } }
     var fallback: Destination? { own?.fallback ?? wildcard?.fallback ?? anyHost.fallback }
     if let own, own.locations != nil { return try findStricter(path, in: own, else: fallback, &budget) }
-    if let wildcard = wildcard {
-      if wildcard.locations != nil { return try findStricter(path, in: wildcard, else: fallback, &budget) }
-      if let found = try find(path, in: wildcard, &budget) { return found }
+    // A rule for many hosts must not take the requests of another owner's default backend.
+    func choose(_ found: Destination?, or nearer: Destination?) -> Destination? {
+      guard let found, let nearer, found.owner != nearer.owner else { return found }
+      return nearer
     }
-    if anyHost.locations != nil { return try findStricter(path, in: anyHost, else: fallback, &budget) }
-    return try find(path, in: anyHost, &budget) ?? fallback
+    if let wildcard = wildcard {
+      if wildcard.locations != nil {
+        return choose(try findStricter(path, in: wildcard, else: fallback, &budget), or: own?.fallback)
+      }
+      if let found = try find(path, in: wildcard, &budget) { return choose(found, or: own?.fallback) }
+    }
+    let nearer = own?.fallback ?? wildcard?.fallback
+    if anyHost.locations != nil {
+      return choose(try findStricter(path, in: anyHost, else: fallback, &budget), or: nearer)
+    }
+    return choose(try find(path, in: anyHost, &budget), or: nearer) ?? fallback
   }
 
   /// Finds the destination of a target that had to be normalized to `path`.
