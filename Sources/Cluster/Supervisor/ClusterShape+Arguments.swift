@@ -100,7 +100,7 @@ extension ClusterShape {
       "--cluster-signing-cert-file", directory + "/pki/ca.crt", "--cluster-signing-key-file", directory + "/pki/ca.key",
       "--allocate-node-cidrs", "--cluster-cidr", network.pods.flagValue,
       "--service-cluster-ip-range", network.services.flagValue,
-      "--load-balancer-reserved-ports", Self.list(LoadBalancerSettings().reservedPorts.union(ownPorts).sorted()),
+      "--load-balancer-reserved-ports", LoadBalancerSettings().reservedPortList + "," + Self.list(ownPorts),
       "--add-on-objects", options.overrides("--cluster-dns", of: "node") ? "local-path" : "kube-dns,local-path",
     ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
   }
@@ -127,11 +127,9 @@ extension ClusterShape {
   private func externalAddresses(of node: Node) -> [IPAddress] { node.slot == nil ? options.externalAddresses : [] }
 
   func proxyArguments(_ node: Node) -> [String] {
-    // A node in a namespace has none of the machine's ports.
-    let reserved = node.slot == nil ? ownPorts : [options.nodePort]
     let metrics = options.flags.exposeMetrics ? ["--metrics-bind-address", "\(node.address):10249"] : []
     return ["proxy"] + clientFlags(node) + metrics
-      + ["--cluster-cidr", network.pods.flagValue, "--reserved-ports", Self.list(reserved)]
+      + ["--cluster-cidr", network.pods.flagValue, "--reserved-ports", Self.list(reservedPorts(of: node))]
   }
 
   /// - Parameter part: `dns` or `ingress`. A new process takes over from the old one through the socket,
@@ -143,7 +141,32 @@ extension ClusterShape {
   }
 
   /// The ports that no Service may take over. The third store member's ports lie in the NodePort range.
-  private var ownPorts: [Int] { members.flatMap { [$0.clientPort, $0.peerPort] } + apiPorts + [options.nodePort] }
+  private var ownPorts: [Int] {
+    members.flatMap { [$0.clientPort, $0.peerPort] } + apiPorts + [kubeletPort] + configuredPorts
+  }
+
+  /// A node in a namespace has none of the machine's ports.
+  func reservedPorts(of node: Node) -> [Int] { node.slot == nil ? ownPorts : [kubeletPort] + configuredPorts }
+
+  /// The TCP ports to which `--extra-config` moves the parts.
+  private var configuredPorts: [Int] {
+    func ports(_ flags: [String], of part: String) -> [Int] {
+      let places: [String] = flags.compactMap { options.value(of: $0, for: part) }.flatMap(\.commaSeparated)
+      return places.compactMap { place -> Int? in
+        guard IPAddress(place) == nil, let last = place.split(separator: ":").last,
+          let port = UInt16(last.prefix(while: \.isNumber)), port != 0
+        else { return nil }
+        return Int(port)
+      }
+    }
+    let flags: [String] = [
+      "--secure-port", "--metrics-bind-address", "--healthz-bind-address", "--listen-client-urls",
+      "--listen-client-http-urls", "--listen-peer-urls", "--listen-metrics-urls",
+    ]
+    // The controller keeps load balancers from the Ingress's ports, but node ports are assigned without it.
+    let ingress = options.flags.noIngress ? [] : ports(["--http-port", "--https-port"], of: "ingress")
+    return Self.parts.flatMap { ports(flags, of: $0) } + ingress.filter { (30_000...32_767).contains($0) }
+  }
 
   private static func list(_ ports: [Int]) -> String { ports.map(String.init).joined(separator: ",") }
 

@@ -10,10 +10,10 @@ struct LoadBalancerFlags: ParsableArguments {
 
   @Option(
     help: """
-      TCP ports that no LoadBalancer Service may use, separated by commas. The ports of API servers and node agents \
-      are always reserved.
+      Ports that no Service gets at the nodes' addresses, such as 22,4789/UDP. The ports of API servers, node agents \
+      and VXLAN are always reserved.
       """)
-  var loadBalancerReservedPorts = LoadBalancerSettings().reservedPorts.sorted().map(String.init).joined(separator: ",")
+  var loadBalancerReservedPorts = LoadBalancerSettings().reservedPortList
 
   func settings() throws -> LoadBalancerSettings {
     var settings = LoadBalancerSettings()
@@ -23,16 +23,19 @@ struct LoadBalancerFlags: ParsableArguments {
   }
 }
 
-/// A flag's value such as `22,6443`.
+/// A flag's value such as `22,4789/UDP`.
 enum PortList {
+  /// - Returns: the ports with their protocols, as `22/TCP`.
   /// - Throws: `UsageFailure` for an item that is no port.
-  static func parse(_ text: String, flag: String) throws -> Set<Int> {
-    var ports: Set<Int> = []
+  static func parse(_ text: String, flag: String) throws -> Set<String> {
+    var ports: Set<String> = []
     for item in text.split(whereSeparator: { $0 == "," || $0 == " " }) {
-      guard let port = UInt16(item), port > 0 else {
-        throw UsageFailure("\(flag) must list ports from 1 to 65535 such as 22,6443, not '\(item)'")
+      let number = item.prefix { $0 != "/" }
+      let transport = number == item ? "/TCP" : item[number.endIndex...].uppercased()
+      guard let port = UInt16(number), port > 0, ["/TCP", "/UDP", "/SCTP"].contains(transport) else {
+        throw UsageFailure("\(flag) must list ports from 1 to 65535 such as 22,4789/UDP, not '\(item)'")
       }
-      ports.insert(Int(port))
+      ports.insert("\(port)\(transport)")
     }
     return ports
   }

@@ -47,7 +47,7 @@ struct ProxyCommand: AsyncParsableCommand {
   @Option(help: "Whether node ports and load balancers answer at 127.0.0.1, which needs route_localnet.")
   var localhostNodeports = true
 
-  @Option(help: "TCP ports of this machine that no Service may use, separated by commas.")
+  @Option(help: "Ports of this machine that no Service may use, such as 22,4789/UDP.")
   var reservedPorts = ""
 
   @Option(

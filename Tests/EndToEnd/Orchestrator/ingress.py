@@ -388,6 +388,23 @@ def check_taken_ports():
     eventually("the node is listed again", is_listed)
 
 
+def check_owners():
+    """An older Ingress of another namespace waits for a host. Its Service is missing, so it answers 503."""
+    cluster.call("POST", "/api/v1/namespaces", {"metadata": {"name": "blog"}})
+    ingresses, events = (PATHS[kind].replace("default", "blog") for kind in ("Ingress", "Event"))
+    cluster.call("POST", ingresses, {"metadata": {"name": "older"}, "spec": {"rules": [rule("blog.test", "absent")]}})
+    publish("shop", 8080)
+    eventually("the host is recorded", lambda: "shop.test default" in str(cluster.get("IngressClass", "martlet")))
+    rules = [rule("shop.test", "absent"), rule("shop.test", "absent", "/cart"), rule("edited.test", "absent")]
+    cluster.call("PATCH", ingresses + "/older", {"spec": {"rules": rules}})
+    eventually("the edit arrives", lambda: Client("edited.test").ask()[0] == 503)
+    assert [Client("shop.test").ask(path)[0] for path in ("/", "/cart")] == [200, 200]
+    eventually("the event", lambda: "namespace default serves shop.test/" in str(cluster.call("GET", events)))
+    cluster.delete("Ingress", "shop")
+    eventually("its turn", lambda: Client("shop.test").ask()[0] == 503)
+    cluster.call("DELETE", ingresses + "/older")
+
+
 def check_failing_pods():
     client = Client()
     for _ in range(30):
@@ -566,7 +583,11 @@ def begin():
         eventually("the pod has it", lambda: "IngressPortTaken" in warnings("listener"))
     eventually("the Ingress has it", lambda: "IngressPortConflict" in warnings("first") & warnings("listener"))
     cluster.call("DELETE", PATHS["Pod"] + "/listener?gracePeriodSeconds=0")
+    cluster.apply("Service", "late", spec={"type": "LoadBalancer", "ports": [{"port": 80}]})
+    eventually("a later load balancer waits", lambda: "SyncLoadBalancerFailed" in warnings("late"))
     cluster.delete("Ingress", "first")
+    eventually("its turn", lambda: cluster.get("Service", "late")["status"]["loadBalancer"])
+    cluster.delete("Service", "late")
     eventually("the ports are free again", lambda: socket.create_server(("0.0.0.0", 443)).close() is None)
     eventually("the record is gone", lambda: "ingress-port-states" not in str(cluster.get("Node", "a")))
     # Later checks make their own node.

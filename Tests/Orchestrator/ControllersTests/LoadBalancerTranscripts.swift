@@ -1,3 +1,4 @@
+import IngressRules
 import KubeAPI
 import TestKit
 import Testing
@@ -10,6 +11,11 @@ import Testing
 /// |---|---|
 /// | `node n1 192.0.2.11 [down]` | a node, whose agent listens at 10350 |
 /// | `service web 80 53/UDP [local] [type=] [class=] [nodePort=]` | a Service's spec; its age and status stay |
+/// | `service web 80 ips=A,B [inherited]` | with `externalIPs`, which were served before the controller started |
+/// | `annotate n1 KEY` | the input becomes the node's annotation `martlet.io/KEY` |
+/// | `ingress [none] [yield=shop/web]` | whether Martlet serves an Ingress, and which Service may take its ports |
+/// | `stuck web` | writes of this Service's status fail, until the next `stuck` |
+/// | `shadowed` | the node ports that don't get their traffic |
 /// | `pods web n1 …` | the nodes with a ready pod of it |
 /// | `hostport agent n1 80 [app=web]` | a pod with a host port; a Service selects the pods with its name as `app` |
 /// | `foreign web 198.51.100.1` | another controller writes its address |
@@ -21,12 +27,15 @@ struct LoadBalancerWorld {
   private var pods: [String: Value] = [:]
   private var settings = LoadBalancerSettings()
   private var revision = 0
+  private var classes: IngressClasses?
+  private var inherited: Set<String> = []
+  private var stuck: String = ""
 
   private var plan: LoadBalancerPlan {
     LoadBalancerPlan(
       services: services.sorted { $0.key < $1.key }.map(\.value), nodes: Array(nodes.values),
-      slices: { slices[$0] ?? [] }, pods: { _ in pods.sorted { $0.key < $1.key }.map(\.value) }, settings: settings,
-      now: Timestamp(secondsSinceEpoch: 0, nanoseconds: 0))
+      slices: { slices[$0] ?? [] }, pods: { _ in pods.sorted { $0.key < $1.key }.map(\.value) }, classes: classes,
+      wasServed: { inherited.contains($0.name) }, settings: settings, now: Timestamp(secondsSinceEpoch: 0))
   }
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
@@ -38,7 +47,15 @@ struct LoadBalancerWorld {
       node["status"]["addresses"] = [["type": "InternalIP", "address": Value(words[0])]]
       node["status"]["conditions"] = [["type": "Ready", "status": command.has("down") ? "Unknown" : "True"]]
       node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"] = 10_350
+      node["spec"]["podCIDR"] = "10.244.0.0/24"
       nodes[name] = node
+    case "annotate":
+      nodes[name]?["metadata"]["annotations"]["martlet.io/" + words[0]] = Value(command.input.filter { $0 != "\n" })
+    case "ingress":
+      let annotations: Value = [IngressClasses.yieldAnnotation: Value(command.value("yield"))]
+      classes = name == "none" ? nil : IngressClasses([["metadata": ["name": "martlet", "annotations": annotations]]])
+    case "stuck": stuck = name
+    case "shadowed": return plan.shadowedNodePorts.map { "\($0): \($1)\n" }.sorted().joined()
     case "service":
       revision += 1
       var service = services[name] ?? ["metadata": ["namespace": "shop", "name": Value(name)]]
@@ -46,6 +63,12 @@ struct LoadBalancerWorld {
       service["spec"] = ["type": Value(command.value("type") ?? "LoadBalancer")]
       service["spec"]["selector"] = ["app": Value(name)]
       service["spec"]["loadBalancerClass"] = Value(command.value("class"))
+      service["spec"]["clusterIP"] = Value("10.96.0.\(revision)")
+      service["spec"]["clusterIPs"] = [service["spec"]["clusterIP"]]
+      for address in command.value("ips")?.split(separator: ",") ?? [] {
+        service["spec"]["externalIPs"].append(Value(String(address)))
+      }
+      if command.has("inherited") { inherited.insert(name) }
       if command.has("local") { service["spec"]["externalTrafficPolicy"] = "Local" }
       for parts in words.map({ $0.split(separator: "/").map(String.init) }) {
         guard let number = Int(parts[0]) else { continue }
@@ -69,19 +92,19 @@ struct LoadBalancerWorld {
     }
     // A Service that waits learns in a second round who has taken another of its ports.
     let text = carryOut() + carryOut()
-    #expect(plan.changes.isEmpty, "the plan comes to rest")
+    #expect(plan.changes.allSatisfy { AnyObjectView($0.service).name == stuck }, "the plan comes to rest")
     return text
   }
 
   private mutating func carryOut() -> String {
     var text = ""
-    for change in plan.changes {
+    for change in plan.changes where AnyObjectView(change.service).name != stuck {
       let service = AnyObjectView(change.service)
       services[service.name] = change.service
       let addresses = change.service["status"]["loadBalancer"]["ingress"].elements.compactMap { $0["ip"].string }
-      let condition = service.condition(LoadBalancerPlan.conditionType)?["message"].string ?? "no condition"
+      let condition = service.conditions.last?["message"].string ?? "no condition"
       text += "\(service.name) [\(addresses.joined(separator: " "))]: \(condition)\n"
-      if let refusal = change.refusal { text += "  warning: \(refusal)\n" }
+      if let refusal = change.refusal ?? change.externalRefusal { text += "  warning: \(refusal)\n" }
       for (port, pod) in change.takers.sorted(by: { $0.key < $1.key }) {
         text += "  warning on pod \(AnyObjectView(pod).name): \(port)\n"
       }

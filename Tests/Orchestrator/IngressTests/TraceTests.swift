@@ -188,6 +188,23 @@ import X509
     }
   }
 
+  @Test func `the holder of a host or a port is named`() async throws {
+    try await expect("Broken at Host", "namespace wiki serves shop.test/") {
+      try $0.add(.ingresses, "younger", $0[.ingresses].jsonString)
+      $0.objects[.ingresses]?[1]["metadata"]["namespace"] = "wiki"
+      try $0.add(.ingressclasses, "martlet", #"{"spec": {"controller": "martlet.io/ingress"}}"#)
+      $0[.ingressclasses]["metadata"]["annotations"] = [
+        "martlet.io/ingress-owners": "shop.test wiki prefix", "ingressclass.kubernetes.io/is-default-class": "true",
+      ]
+    }
+    var shop = try Shop()
+    for type: Value in ["NodeLoadBalancer", "ExternalIPs"] {
+      shop[.services]["status"]["conditions"] = [["type": type, "status": "False", "message": "port 80/TCP is in use"]]
+      let verdict = try await shop.trace(.service).verdict
+      #expect(verdict.name == "Broken at Address" && verdict.text.contains("port 80/TCP is in use"))
+    }
+  }
+
   @Test func limitsAreReported() async throws {
     try await expect("No fault found up to Network policy", "more than 1000") {
       $0.objects[.networkpolicies] = Array(repeating: [:], count: 1_001)

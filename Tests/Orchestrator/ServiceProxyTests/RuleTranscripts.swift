@@ -186,13 +186,34 @@ struct RuleWorld {
     let place = NodePlace(
       name: "n1", node: ["spec": ["podCIDR": "10.244.1.0/24"]],
       machine: ["127.0.0.1", "127.0.0.53", "10.244.1.1", "192.0.2.11"].compactMap { IPAddress($0) },
-      servesLoopback: true, reservedPorts: [32_379])
+      servesLoopback: true, reservedPorts: ["32379/TCP"])
     #expect(RuleSet.compile(service, [], for: place).map(\.externalAddresses) == [["192.0.2.12"], ["192.0.2.12"]])
     let message: Value = "Serves 53/TCP at 192.0.2.12; port 6443/TCP is reserved for the nodes themselves"
     service["status"]["conditions"] = [["type": "NodeLoadBalancer", "status": "True", "message": message]]
     let ports = RuleSet.compile(service, [], for: place)
     #expect(ports.map(\.externalAddresses) == [["192.0.2.12", "192.0.2.11", "127.0.0.1"], []])
     #expect(ports.map(\.nodePort) == [nil, 30_000])
+  }
+
+  @Test func `external IPs get no ClusterIP, gateway or tunnel port, and only what was granted`() {
+    var node: Value = ["spec": ["podCIDR": "10.244.1.0/24"]]
+    node["metadata"]["annotations"]["martlet.io/pod-network"] = #"{"mode":"auto","vxlanPort":31000}"#
+    let place = NodePlace(name: "n1", node: node, machine: [], servesLoopback: true, reservedPorts: [])
+    let holder: Value = ["metadata": ["name": "db"], "spec": ["clusterIP": "10.96.0.5", "ports": [["port": 53]]]]
+    var service: Value = ["metadata": ["name": "web"], "spec": ["clusterIP": "10.96.0.9"]]
+    service["spec"]["externalIPs"] = ["10.96.0.5", "10.244.1.1", "192.0.2.7", "192.0.2.8"]
+    service["spec"]["ports"] = [["port": 53], ["port": 80], ["port": 31_000, "nodePort": 31_000, "protocol": "UDP"]]
+    func served() -> [String] {
+      let ports = RuleSet.compile(services: [holder, service], slices: [:], for: place).ports.values
+      #expect(ports.allSatisfy { $0.nodePort == nil })
+      return ports.flatMap { port in port.externalAddresses.map { "\($0):\(port.port)" } }.sorted()
+    }
+    #expect(served() == ["192.0.2.7:53", "192.0.2.7:80", "192.0.2.8:53", "192.0.2.8:80"])
+    let message: Value = "Serves 53/TCP at 192.0.2.7; port 80/TCP at 192.0.2.8 is in use"
+    service["status"]["conditions"] = [["type": "ExternalIPs", "status": "True", "message": message]]
+    #expect(served() == ["192.0.2.7:53"])
+    service["status"]["conditions"][0]["status"] = "False"
+    #expect(served().isEmpty)
   }
 
   @Test func `comments are as short as nft wants them`() {

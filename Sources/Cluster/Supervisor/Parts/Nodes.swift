@@ -8,6 +8,7 @@ import Linux
 import Logging
 import Machines
 import NodeAgent
+import NodeNetwork
 import Primitives
 
 /// The machine's nodes.
@@ -70,6 +71,7 @@ final class Nodes: Part {
     }
     if !shape.isWorker, let first = shape.nodes.first { await labelAsControlPlane(first, api) }
     if shape.options.flags.noIngress { await forgetIngressPorts(api) }
+    await announceReservedPorts(api)
     networks.routeToIsolatedNodes(podCIDRs)
     try await waitForNetworkParts(starting)
     starting = []
@@ -86,6 +88,17 @@ final class Nodes: Part {
   private func forgetIngressPorts(_ api: APIClient) async {
     let patch: Value = ["metadata": ["annotations": ["martlet.io/ingress-port-states": .null]]]
     for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }
+  }
+
+  private func announceReservedPorts(_ api: APIClient) async {
+    for node in shape.nodes {
+      let patch = MachinePorts.patch(announcing: shape.reservedPorts(of: node))
+      do { try await api.patch(.nodes, name: node.name, .merge, patch) } catch {
+        say(
+          "warning: cannot publish the ports of node {node}, so Services may take them on other machines: {error}",
+          metadata: ["node": "\(node.name)", "error": "\(error)"])
+      }
+    }
   }
 
   /// A node may not give itself a role. A value that the operator has set stays.

@@ -60,6 +60,15 @@ struct ServiceHops {
     if !nodePorts.isEmpty { text += " On the nodes: port \(listed(nodePorts))." }
     if !outside.isEmpty { text += " From outside: \(listed(outside))." }
     if case .pod = source { return Hop(.ok, text) }
+    for (type, subject) in [("NodeLoadBalancer", "load balancer"), ("ExternalIPs", "external IPs")] {
+      guard let condition = service.condition(type), let message = condition["message"].string else { continue }
+      if condition["status"] != "True" {
+        return Hop(.broken, "Nothing is served at the \(subject): \(message). \(text)")
+      }
+      if let refusal = message.split(separator: ";").dropFirst().first, !outside.isEmpty {
+        return Hop(.warning, "Not everything is served at the \(subject):\(refusal). \(text)")
+      }
+    }
     if service.type == "LoadBalancer", service.object.balancerAddresses.isEmpty {
       return Hop(.broken, "The load balancer has no address: see the Service's events. \(text)")
     }

@@ -19,6 +19,10 @@ public struct RuleSet: Equatable, Sendable {
   /// - Parameter blocks: ServiceCIDR objects, which may overlap. The kernel's sets of networks may not.
   public init(_ ports: some Sequence<ServicePort>, blocks: [Value] = []) {
     for port in ports { self.ports[port.id] = port }
+    // A ClusterIP stays with its Service, whichever other Service names it as an external address.
+    let exposed = self.ports.filter { !$0.value.externalAddresses.isEmpty }
+    let clusterIPs: Set<String> = exposed.isEmpty ? [] : Set(self.ports.values.lazy.flatMap(\.clusterAddresses))
+    for id in exposed.keys { self.ports[id]?.externalAddresses.removeAll(where: clusterIPs.contains) }
     let networks = blocks.flatMap { $0["spec"]["cidrs"].strings }.compactMap { CIDR($0)?.masked }
       .sorted { $0.prefixLength < $1.prefixLength }
     var widest: [CIDR] = []
@@ -118,8 +122,12 @@ public struct NodePlace: Equatable, Sendable {
   public var zone: String?
   /// The machine's addresses at which the built-in load balancer answers.
   public var addresses: [String] = []
-  /// TCP ports that stay the machine's own, whichever service asks for them.
-  public var reservedPorts: Set<Int> = []
+  /// Ports that stay the machine's own, whichever service asks for them, as `22/TCP`.
+  public var reservedPorts: Set<String> = []
+  /// The port of VXLAN. No service gets it at any address: packets to the other nodes pass this node's rules too.
+  var tunnelPort: String?
+  /// The addresses at which pods reach this node and its name server.
+  var gateways: [String] = []
   var unreachable: UnreachableNodes = UnreachableNodes()
 
   static let loopback = "127.0.0.1"
@@ -132,17 +140,19 @@ public struct NodePlace: Equatable, Sendable {
   /// - Parameters:
   ///   - node: the Node object; null while there is none.
   ///   - machine: the addresses of all interfaces.
-  init(name: String, node: Value, machine: [IPAddress], servesLoopback: Bool, reservedPorts: Set<Int>) {
+  init(name: String, node: Value, machine: [IPAddress], servesLoopback: Bool, reservedPorts: Set<String>) {
     self.init(name: name, zone: node["metadata"]["labels"]["topology.kubernetes.io/zone"].string)
-    self.reservedPorts = reservedPorts
+    self.reservedPorts = reservedPorts.union(MachinePorts.all(of: node))
+    tunnelPort = MachinePorts.tunnel(of: node)
     // A service on port 53 must take neither the pods' name server nor the machine's resolver.
     let gateways = CIDR.allAssigned(to: node).map(\.gateway) + [NameServerLink.address(of: node)].compactMap { $0 }
+    self.gateways = gateways.map(\.description)
     addresses = Set(machine.filter { !$0.isLoopback && !gateways.contains($0) }).sorted().map(\.description)
     if servesLoopback { addresses.append(Self.loopback) }
   }
 
   func reserves(_ port: Int, _ transport: ServicePort.Transport) -> Bool {
-    transport == .tcp && reservedPorts.contains(port)
+    reservedPorts.contains("\(port)/\(transport.rawValue.uppercased())")
   }
 }
 
@@ -186,9 +196,12 @@ extension RuleSet {
         $0["ipMode"].string == "Proxy" ? nil : $0["ip"].string
       }.compactMap(family.address)
     }
-    let granted = type == "LoadBalancer" ? builtInBalancerPorts(of: service) : nil
+    let granted = grants(of: service, "NodeLoadBalancer").flatMap { type == "LoadBalancer" && !$0.isEmpty ? $0 : nil }
     if granted != nil { balancer += place.addresses.filter { IPFamily(of: $0) == family && !balancer.contains($0) } }
-    let externalIPs = spec["externalIPs"].strings.compactMap(family.address)
+    let externalGrants = grants(of: service, "ExternalIPs")
+    let externalIPs = spec["externalIPs"].strings.compactMap(family.address).filter {
+      externalGrants?.contains($0) != false && !place.gateways.contains($0)
+    }
     let clients = spec["loadBalancerSourceRanges"].strings
     let networks = clients.compactMap { CIDR($0.filter { $0 != " " })?.masked }
       .filter { IPFamily($0.address) == family }.map(\.description)
@@ -204,18 +217,20 @@ extension RuleSet {
       else { return nil }
       let portName = port["name"].string ?? ""
       let endpoints = Endpoints(slices, port: portName, transport: transport, family, without: place.unreachable)
+      let text = "\(number)/\(transport.rawValue.uppercased())"
       func isOpen(at address: String) -> Bool {
-        !place.reserves(number, transport) || !place.addresses.contains(address)
+        text != place.tunnelPort && !(place.reservedPorts.contains(text) && place.addresses.contains(address))
       }
       // A port that was added a moment ago may be one that the controller is going to refuse.
-      let isGranted = granted?.contains("\(number)/\(transport.rawValue.uppercased())") ?? true
+      let isGranted = granted?.contains(text) ?? true
+      let external = externalGrants?.contains(text) == false ? [] : externalIPs.filter(isOpen)
       let balanced = isGranted ? balancer.filter(isOpen) : []
       let nodePort = port["nodePort"].int.flatMap {
         (1...65_535).contains($0) && !place.reserves($0, transport) ? $0 : nil
       }
       var compiled = ServicePort(
         name: portName.isEmpty ? name : "\(name):\(portName)", transport: transport, port: number,
-        clusterAddresses: addresses, externalAddresses: externalIPs.filter(isOpen) + balanced, nodePort: nodePort,
+        clusterAddresses: addresses, externalAddresses: external + balanced, nodePort: nodePort,
         targets: internalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         externalTargets: externalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         keepsSource: externalIsLocal, affinitySeconds: affinity,
@@ -227,12 +242,12 @@ extension RuleSet {
     }
   }
 
-  /// The ports that the built-in load balancer has granted, as `80/TCP`; nil where a service isn't its own.
+  /// The ports, as `80/TCP`, and the addresses that the controller has granted; nil without a condition of that type.
   ///
   /// `LoadBalancerPlan` writes the condition: `Serves 80/TCP, 443/TCP at 192.0.2.1; what it doesn't serve`.
-  private static func builtInBalancerPorts(of service: Value) -> Set<String>? {
-    let condition = service["status"]["conditions"].elements.first { $0["type"] == "NodeLoadBalancer" }
-    guard let condition, condition["status"] == "True", let message = condition["message"].string else { return nil }
+  private static func grants(of service: Value, _ type: String) -> Set<String>? {
+    guard let condition = AnyObjectView(service).condition(type) else { return nil }
+    guard condition["status"] == "True", let message = condition["message"].string else { return [] }
     return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
   }
 

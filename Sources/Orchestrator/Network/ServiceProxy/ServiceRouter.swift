@@ -26,8 +26,8 @@ public final class ServiceRouter: Sendable {
     public var removesRulesOnExit = false
     /// Whether the built-in load balancer answers at 127.0.0.1.
     public var servesLoopback = true
-    /// TCP ports that stay the machine's own, whichever service asks for them.
-    public var reservedPorts: Set<Int> = []
+    /// Ports that stay the machine's own, whichever service asks for them, as `22/TCP`.
+    public var reservedPorts: Set<String> = []
     /// Told what load balancers are to hear, all of it, when that may have changed.
     public var healthChecksChanged: @Sendable ([HealthCheck]) -> Void = { _ in }
     /// Called when all rules have been written: at the start, and after they were lost.
@@ -75,7 +75,7 @@ public final class ServiceRouter: Sendable {
     self.log = log
     self.keeper = keeper
     events = EventRecorder(client: client, component: "kube-proxy", host: settings.nodeName, log: log)
-    nodes = Informer(.nodes, client: client, fieldSelector: "metadata.name=\(settings.nodeName)", log: log)
+    nodes = Informer(.nodes, client: client, fieldSelector: FieldSelector.text(name: settings.nodeName), log: log)
     services = Informer(.services, client: client, log: log)
     slices = Informer(.endpointSlices, client: client, labelSelector: "!service.kubernetes.io/headless", log: log)
     blocks = Informer(.serviceCIDRs, client: client, log: log)
@@ -159,9 +159,11 @@ public final class ServiceRouter: Sendable {
     }
   }
 
-  private func warnOfReservedNodePorts(_ service: Value) {
-    for port in service["spec"]["ports"].elements where port["protocol"] == "TCP" {
-      guard let number = port["nodePort"].int, settings.reservedPorts.contains(number) else { continue }
+  private func warnOfReservedNodePorts(_ service: Value, at place: NodePlace) {
+    for port in service["spec"]["ports"].elements + [["nodePort": service["spec"]["healthCheckNodePort"]]] {
+      guard let number = port["nodePort"].int,
+        place.reservedPorts.contains("\(number)/\(port["protocol"].string ?? "TCP")")
+      else { continue }
       events.record(
         service, .warning, reason: "NodePortReserved",
         message:
@@ -198,12 +200,12 @@ public final class ServiceRouter: Sendable {
       }
       for key in keys {
         let service = services.get(key)
-        if let service { warnOfReservedNodePorts(service) }
+        if let service { warnOfReservedNodePorts(service, at: place) }
         let own = slices.list(index: "service", "\(key)")
         ports[key] = service.map { RuleSet.compile($0, own, for: place) }
         checks[key] = service.flatMap { HealthCheck($0, own, node: settings.nodeName) }
       }
-      settings.healthChecksChanged(Array(checks.values))
+      settings.healthChecksChanged(checks.values.filter { !place.reserves($0.port, .tcp) })
       let rules = RuleSet(ports.values.joined(), blocks: blocks.list())
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let old = written, await !keeper.isIntact(old) {
         log.warning("the nftables rules were removed externally; rewriting them")

@@ -115,7 +115,12 @@ struct IngressReach: Equatable {
     let (view, text) = (AnyObjectView(service.object), "\(port)/TCP")
     if LoadBalancerPlan.ports(view, "nodePort").contains(text) { return true }
     guard LoadBalancerPlan.ports(view).contains(text) else { return false }
-    if service.object["spec"]["externalIPs"].strings.contains(address) { return true }
+    if service.object["spec"]["externalIPs"].strings.contains(address),
+      view.condition(ExternalIPPlan.conditionType) == nil
+        || LoadBalancerPlan.grantedWords(view, ExternalIPPlan.conditionType).isSuperset(of: [text, address])
+    {
+      return true
+    }
     guard service.type == "LoadBalancer" else { return false }
     // The built-in load balancer has its ports on every node, also on those that its status doesn't list.
     let granted = LoadBalancerPlan.grantedWords(view)

@@ -1,8 +1,18 @@
+import IngressRules
 import KubeAPI
 import KubeClient
+import Synchronization
 
 /// Writes what `LoadBalancerPlan` decides. Services compete for ports, so all are judged at once, under one key.
 struct LoadBalancerController: Sendable {
+  /// What one round leaves for the next.
+  private final class History: Sendable {
+    /// By uid, the spec of each Service that the first round found, until its `externalIPs` are judged.
+    let inherited: Mutex<[String: Value]?> = Mutex(nil)
+    /// The last `LoadBalancerPlan.shadowedNodePorts`, which have their events.
+    let shadowed: Mutex<[String: String]> = Mutex([:])
+  }
+
   private let reconciler: Reconciler<Int>
 
   /// The delay that batches node changes: thousands of nodes may join at once, and each plan reads all nodes.
@@ -12,18 +22,25 @@ struct LoadBalancerController: Sendable {
   init(_ context: ControllerContext, _ settings: LoadBalancerSettings) {
     let queue = WorkQueue<Int>()
     let services = context.informer(.services)
+    let history = History()
     reconciler = Reconciler(name: "load-balancers", queue: queue, workers: 1, log: context.log) { _ in
-      try await Self.reconcile(context, settings)
+      try await Self.reconcile(context, settings, history)
     }
     services.addIndex(Self.concerned) { LoadBalancerPlan.concerns($0) ? [""] : [] }
     services.addHandler { if $0.versions.contains(where: LoadBalancerPlan.concerns) { queue.add(0) } }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change,
-        LoadBalancerPlan.addresses(of: NodeView(old)) == LoadBalancerPlan.addresses(of: NodeView(new))
+        LoadBalancerPlan.addresses(of: NodeView(old)) == LoadBalancerPlan.addresses(of: NodeView(new)),
+        old["metadata"]["annotations"] == new["metadata"]["annotations"], old["spec"] == new["spec"],
+        old["status"]["addresses"] == new["status"]["addresses"],
+        old["status"]["daemonEndpoints"] == new["status"]["daemonEndpoints"]
       {
         return
       }
       queue.add(0, after: Self.nodeBatching)
+    }
+    for type in [ResourceType.ingresses, .ingressClasses] {
+      context.informer(type).addHandler { _ in queue.add(0, after: Self.nodeBatching) }
     }
     context.informer(.pods).addHandler { if $0.movesHostPort { queue.add(0, after: Self.nodeBatching) } }
     context.informer(.endpointSlices).addHandler { change in
@@ -36,13 +53,42 @@ struct LoadBalancerController: Sendable {
 
   func run() async { await reconciler.run() }
 
-  private static func reconcile(_ context: ControllerContext, _ settings: LoadBalancerSettings) async throws {
+  private static func plan(
+    _ context: ControllerContext, _ settings: LoadBalancerSettings, _ history: History
+  ) -> LoadBalancerPlan {
     let services = context.informer(.services).list(index: concerned, "")
-    let hasBalancers = services.contains { $0["spec"]["type"] == "LoadBalancer" }
-    let plan = LoadBalancerPlan(
-      services: services, nodes: hasBalancers ? context.informer(.nodes).list() : [],
+    let external = services.filter(ExternalIPPlan.concerns).map { AnyObjectView($0) }
+    let inherited: [String: Value] = history.inherited.withLock { inherited in
+      var specs: [String: Value] = [:]
+      for service in external where service.condition(ExternalIPPlan.conditionType) == nil {
+        let spec = service.object["spec"]
+        if inherited == nil || inherited?[service.uid] == spec { specs[service.uid] = spec }
+      }
+      inherited = specs
+      return specs
+    }
+    let needsNodes = !external.isEmpty || services.contains { $0["spec"]["type"] == "LoadBalancer" }
+    let classes = IngressClasses(context.informer(.ingressClasses).list())
+    let hasIngress = needsNodes && context.informer(.ingresses).unordered().contains { classes.serves(IngressView($0)) }
+    return LoadBalancerPlan(
+      services: external.isEmpty ? services : context.informer(.services).list(),
+      nodes: needsNodes ? context.informer(.nodes).list() : [],
       slices: { context.informer(.endpointSlices).unordered(index: ControllerContext.byService, $0) },
-      pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) }, settings: settings, now: .now)
+      pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) },
+      classes: hasIngress ? classes : nil, wasServed: { inherited[$0.uid] == $0.object["spec"] }, settings: settings,
+      now: .now)
+  }
+
+  private static func reconcile(
+    _ context: ControllerContext, _ settings: LoadBalancerSettings, _ history: History
+  ) async throws {
+    let plan = plan(context, settings, history)
+    let reported = history.shadowed.withLock { exchange(&$0, with: plan.shadowedNodePorts) }
+    for service in context.informer(.services).unordered(index: concerned, "") {
+      let key = AnyObjectView(service).key
+      guard let cause = plan.shadowedNodePorts[key], cause != reported[key] else { continue }
+      context.events.record(service, .warning, reason: "NodePortInUse", message: "\(cause): choose another nodePort")
+    }
     // One Service that can't be written must not hold up the others.
     var failure: (any Error)?
     for change in plan.changes {
@@ -59,6 +105,9 @@ struct LoadBalancerController: Sendable {
         context.events.record(
           change.service, .warning, reason: "SyncLoadBalancerFailed", message: "Error syncing load balancer: \(refusal)"
         )
+      }
+      if let refusal = change.externalRefusal {
+        context.events.record(change.service, .warning, reason: "ExternalIPRefused", message: "Not served: \(refusal)")
       }
       for (port, pod) in change.takers {
         context.events.record(

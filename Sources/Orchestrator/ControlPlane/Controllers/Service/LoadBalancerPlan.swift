@@ -1,3 +1,4 @@
+import IngressRules
 import KubeAPI
 import Primitives
 
@@ -5,8 +6,15 @@ import Primitives
 public struct LoadBalancerSettings: Sendable {
   /// False if another controller is to serve these Services. Addresses that were already assigned are then withdrawn.
   public var isEnabled = true
-  /// TCP ports at which the machines listen themselves: SSH, the store, the API server and the components.
-  public var reservedPorts: Set<Int> = [22, 2_379, 2_380, 6_443, 10_250, 10_256, 10_257, 10_259]
+  /// Ports at which the machines listen themselves, as `22/TCP`: SSH, the store, the API server and the components.
+  public var reservedPorts: Set<String> = Set(
+    [22, 2_379, 2_380, 2_381, 6_443, 10_249, 10_250, 10_253, 10_256, 10_257, 10_259].map { "\($0)/TCP" }
+      + ["10253/UDP"])
+
+  /// `reservedPorts` as the value of a flag, where TCP needs no name.
+  public var reservedPortList: String {
+    reservedPorts.sorted { ($0.count, $0) < ($1.count, $1) }.joined(separator: ",").replacing("/TCP", with: "")
+  }
 
   public init() {}
 }
@@ -16,7 +24,8 @@ public struct LoadBalancerSettings: Sendable {
 /// All such Services share the nodes' addresses, so a port has one owner. A Service keeps a port that it holds, and a
 /// free port goes to the oldest Service that asks for it. A new Service gets all of its ports or none. A Service that
 /// is already served stays served if a newly added port is refused. A pod's host port wins over the Service on that
-/// pod's node; the status says so, and leaves out a node where no port is left.
+/// pod's node; the status says so, and leaves out a node where no port is left. `ReservedPorts` has the ports of the
+/// nodes and the Ingress, and `ExternalIPPlan` decides about `externalIPs`, which compete for the same ports.
 ///
 /// The only record is a condition, written together with the addresses:
 ///
@@ -37,63 +46,83 @@ struct LoadBalancerPlan {
     var refusal: String?
     /// For each port lost to a host port, the pod that `refusal` names.
     var takers: [String: Value] = [:]
+    /// Why a port or an address of `externalIPs` is refused, unless that was already reported.
+    var externalRefusal: String?
   }
 
   static let conditionType = "NodeLoadBalancer"
+  static let proxyLabel: String = "service.kubernetes.io/service-proxy-name"
   private static let excludedLabel = "node.kubernetes.io/exclude-from-external-load-balancers"
 
   private(set) var changes: [Change] = []
+  /// By `namespace/name`, why one of a Service's node ports doesn't get its traffic.
+  private(set) var shadowedNodePorts: [String: String] = [:]
 
   /// Whether a Service wants a port of the nodes, holds one, or has a `NodeLoadBalancer` condition to remove.
   static func concerns(_ service: Value) -> Bool {
     ["LoadBalancer", "NodePort"].contains(service["spec"]["type"])
-      || AnyObjectView(service).condition(conditionType) != nil
+      || AnyObjectView(service).condition(conditionType) != nil || ExternalIPPlan.concerns(service)
   }
 
   /// - Parameters:
+  ///   - services: those that the plan `concerns`; all Services if one has `externalIPs`.
   ///   - slices: the EndpointSlices of a Service, by `namespace/name`.
   ///   - pods: the pods with a given host port, such as `80/TCP`, in a fixed order.
+  ///   - classes: nil while Martlet serves no Ingress.
+  ///   - wasServed: see `ExternalIPPlan`.
   init(
     services: [Value], nodes: [Value], slices: (String) -> [Value], pods: (String) -> [Value],
+    classes: IngressClasses? = nil, wasServed: (AnyObjectView) -> Bool = { _ in false },
     settings: LoadBalancerSettings, now: Timestamp
   ) {
-    let services = services.map { AnyObjectView($0) }
-    let nodes = nodes.map { NodeView($0) }
-    var reserved = settings.reservedPorts
-    reserved.formUnion(nodes.compactMap { $0.object["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].int })
-    reserved.formUnion(slices("default/kubernetes").flatMap { $0["ports"].elements }.compactMap { $0["port"].int })
-    let reservedKeys = Set(reserved.map { "\($0)/TCP" })
-
-    var own: [AnyObjectView] = []
-    for service in services {
-      if settings.isEnabled, Self.isOwn(service) { own.append(service) } else { withdraw(from: service) }
-    }
     // Creation times are whole seconds, so the resourceVersion breaks ties. For a Service that was never updated, that
     // is the revision of its creation.
     func age(_ service: AnyObjectView) -> (String, Int64) {
       (service.object["metadata"]["creationTimestamp"].string ?? "", Int64(service.resourceVersion) ?? 0)
     }
-    own.sort { age($0) < age($1) }
+    let services = services.map { AnyObjectView($0) }.sorted { age($0) < age($1) }
+    let reserved = ReservedPorts(settings, nodes: nodes, apiSlices: slices("default/kubernetes"), classes: classes)
+    let external = ExternalIPPlan(services: services, nodes: nodes, reserved: reserved, wasServed: wasServed, now: now)
+    // A Service gets one write in a round. That write starts the next round.
+    defer {
+      let written = Set(external.changes.map { AnyObjectView($0.service).key })
+      changes = external.changes + changes.filter { !written.contains(AnyObjectView($0.service).key) }
+    }
+    let nodes = nodes.map { NodeView($0) }
 
+    var own: [AnyObjectView] = []
     var owners: [String: String] = [:]
+    for service in services {
+      if settings.isEnabled, Self.isOwn(service) { own.append(service) } else { withdraw(from: service) }
+      // A dropped port is free only once the condition no longer lists it. Otherwise a Service whose status can't be
+      // written could add the port again, and take it back from its next holder.
+      for port in Self.grantedWords(service) where owners[port] == nil { owners[port] = service.key }
+    }
+    func rival(of service: String, for port: String) -> String? {
+      if let owner = owners[port] { return owner == service ? nil : owner }
+      return external.nodePortOwners[port]?.first { $0 != service }
+    }
+    for (port, service) in Self.nodePorts(of: services).sorted(by: { $0.key < $1.key }) {
+      if let holder = rival(of: service, for: port) {
+        shadowedNodePorts[service] = "Node port \(port) is in use by Service \(holder)"
+      } else {
+        owners[port] = service
+      }
+    }
     for service in own {
       let held = Self.grantedWords(service)
-      for port in Self.ports(service) where held.contains(port) && owners[port] == nil { owners[port] = service.key }
-    }
-    owners.merge(Self.nodePorts(of: services)) { holder, _ in holder }
-    for service in own {
       var granted: [String] = []
       var refusals: [String] = []
       for port in Self.ports(service) {
-        if reservedKeys.contains(port) {
-          refusals.append("port \(port) is reserved for the nodes themselves")
-        } else if let owner = owners[port], owner != service.key {
+        if let refusal = reserved.refusal(of: port, to: service.key, isHeld: held.contains(port)) {
+          refusals.append(refusal)
+        } else if let owner = rival(of: service.key, for: port) {
           refusals.append("port \(port) is in use by Service \(owner)")
         } else {
           granted.append(port)
         }
       }
-      if !refusals.isEmpty, Self.grantedWords(service).isEmpty { granted = [] }
+      if !refusals.isEmpty, held.isEmpty { granted = [] }
       for port in granted { owners[port] = service.key }
       let serving = granted.isEmpty ? [:] : Self.addresses(for: service, nodes, slices)
       var takers: [String: Value] = [:]
@@ -121,7 +150,7 @@ struct LoadBalancerPlan {
   }
 
   /// The Service of each node port.
-  private static func nodePorts(of services: [AnyObjectView]) -> [String: String] {
+  static func nodePorts(of services: [AnyObjectView]) -> [String: String] {
     var owners: [String: String] = [:]
     for service in services {
       for port in ports(service, "nodePort") { owners[port] = service.key }
@@ -132,8 +161,8 @@ struct LoadBalancerPlan {
 
   /// The words of the condition's message before the semicolon, which include the ports and addresses that this
   /// controller has assigned. Empty if it has assigned nothing.
-  static func grantedWords(_ service: AnyObjectView) -> Set<String> {
-    guard let condition = service.condition(conditionType), condition["status"] == "True" else { return [] }
+  static func grantedWords(_ service: AnyObjectView, _ type: String = conditionType) -> Set<String> {
+    guard let condition = service.condition(type), condition["status"] == "True" else { return [] }
     let message = condition["message"].string ?? ""
     return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
   }
@@ -148,7 +177,7 @@ struct LoadBalancerPlan {
   private static func isOwn(_ service: AnyObjectView) -> Bool {
     let spec = service.object["spec"]
     return spec["type"] == "LoadBalancer" && spec["loadBalancerClass"].isEmpty && !hasForeignAddresses(service)
-      && !service.labels.has("service.kubernetes.io/service-proxy-name")
+      && !service.labels.has(proxyLabel)
   }
 
   /// The node's client addresses; empty if the node is excluded from load balancers.
@@ -188,6 +217,21 @@ struct LoadBalancerPlan {
 
   // MARK: Writing
 
+  static func condition(
+    _ type: String, serving ports: [String], at addresses: [String], refusal: String, after old: Value, now: Timestamp
+  ) -> Value {
+    var message = refusal
+    if !ports.isEmpty {
+      let places = addresses.isEmpty ? "no node yet" : addresses.joined(separator: ", ")
+      message = "Serves \(ports.joined(separator: ", ")) at \(places)" + (refusal.isEmpty ? "" : "; \(refusal)")
+    }
+    let status: Value = ports.isEmpty ? "False" : "True"
+    return [
+      "type": Value(type), "status": status, "reason": ports.isEmpty ? "PortUnavailable" : "Serving",
+      "message": Value(message), "lastTransitionTime": old["status"] == status ? old["lastTransitionTime"] : Value(now),
+    ]
+  }
+
   private mutating func withdraw(from service: AnyObjectView) {
     guard service.condition(Self.conditionType) != nil else { return }
     var object = service.object
@@ -202,19 +246,11 @@ struct LoadBalancerPlan {
     now: Timestamp
   ) {
     let refusal = refusals.joined(separator: ", ")
-    var message = refusal
-    if !granted.isEmpty {
-      let places = addresses.isEmpty ? "no node yet" : addresses.joined(separator: ", ")
-      message = "Serves \(granted.joined(separator: ", ")) at \(places)" + (refusals.isEmpty ? "" : "; \(refusal)")
-    }
     let old = service.condition(Self.conditionType) ?? .null
+    let condition = Self.condition(
+      Self.conditionType, serving: granted, at: addresses, refusal: refusal, after: old, now: now)
     let listed = service.object["status"]["loadBalancer"]["ingress"].elements.compactMap { $0["ip"].string }
-    if old["message"].string == message, listed == addresses { return }
-    let status: Value = granted.isEmpty ? "False" : "True"
-    let condition: Value = [
-      "type": Value(Self.conditionType), "status": status, "reason": granted.isEmpty ? "PortUnavailable" : "Serving",
-      "message": Value(message), "lastTransitionTime": old["status"] == status ? old["lastTransitionTime"] : Value(now),
-    ]
+    if old["message"] == condition["message"], listed == addresses { return }
     var object = service.object
     object["status"]["conditions"] = .array(service.conditions.filter { $0["type"] != condition["type"] } + [condition])
     object["status"]["loadBalancer"] = [:]
