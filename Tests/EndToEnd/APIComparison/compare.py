@@ -3,13 +3,13 @@
     compare.py MARTLET
 
 Fails on a kind of difference that Docs/Reference/APIFields.md doesn't list, and on a listed kind that no longer occurs.
+The same servers then get the cases of identities.py.
 """
 
 import collections
 import concurrent.futures
 import json
 import pathlib
-import re
 import sys
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
@@ -19,20 +19,20 @@ import cases
 import custom_cases
 import differences
 import edge_cases
-from session import Session
-from testkit.paths import ROOT
+import identities
+from session import Session, documented
 
 
 def answers(is_real):
     with api_servers.Servers(sys.argv[1]) as servers:
-        server = servers.real("--authorization-mode=Node,RBAC") if is_real else servers.ours()
+        server = identities.start(servers, is_real)
         session = Session(server.port)
         cases.prepare(session)
         # kube-apiserver delays creates during a CRD's first five seconds, so create the CRDs before the other cases run.
         custom_cases.prepare(session, servers)
         for section in cases.SECTIONS + custom_cases.SECTIONS + edge_cases.SECTIONS:
             section(session)
-        return session.answers
+        return session.answers, identities.outcomes(server.port, is_real)
 
 
 def real_answers():
@@ -43,24 +43,21 @@ def real_answers():
         return answers(True)
 
 
-def documented_kinds():
-    section = (ROOT / "Docs/Reference/APIFields.md").read_text().split("## Differences in responses\n")[1].split("\n## ")[0]
-    return set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE)[1:])
-
-
 def main():
     with concurrent.futures.ThreadPoolExecutor() as pool:
         pending = pool.submit(real_answers)
-        ours, real = answers(False), pending.result()
-    documented, seen = documented_kinds(), collections.Counter()
+        (ours, our_outcomes), (real, real_outcomes) = answers(False), pending.result()
+    kinds, seen = documented("Differences in responses"), collections.Counter()
     for label in real:
         for kind, path, theirs, mine in differences.between(real[label], ours[label]):
             seen[kind] += 1
-            if kind not in documented:
+            if kind not in kinds:
                 print(f"{label}: {path}\n  kube-apiserver {json.dumps(theirs):.400}\n  Martlet        {json.dumps(mine):.400}")
     print(f"{len(real)} requests; differences: {dict(seen)}")
-    if set(seen) != documented:
-        sys.exit(f"not in Docs/Reference/APIFields.md: {set(seen) - documented}; documented, but not seen: {documented - set(seen)}")
+    guards_agree = identities.agree(real_outcomes, our_outcomes)
+    if set(seen) != kinds:
+        sys.exit(f"not in Docs/Reference/APIFields.md: {set(seen) - kinds}; documented, but not seen: {kinds - set(seen)}")
+    sys.exit(not guards_agree)
 
 
 main()

@@ -3,10 +3,12 @@
 import dataclasses
 import http.client
 import json
+import re
 import ssl
 
 import api_servers
 import yaml
+from testkit.paths import ROOT
 
 MERGE, STRATEGIC = "application/merge-patch+json", "application/strategic-merge-patch+json"
 JSON_PATCH, APPLY = "application/json-patch+json", "application/apply-patch+yaml"
@@ -15,6 +17,12 @@ JSON_PATCH, APPLY = "application/json-patch+json", "application/apply-patch+yaml
 def url(collection):
     """Returns the URL path of a collection such as `apps/v1/*/deployments`. The star stands for the cases' namespace."""
     return ("/api/" if collection.startswith("v1/") else "/apis/") + collection.replace("*", "namespaces/compared")
+
+
+def documented(heading):
+    """The first column of the table under a heading of Docs/Reference/APIFields.md."""
+    section = (ROOT / "Docs/Reference/APIFields.md").read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+    return set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE)[1:])
 
 
 @dataclasses.dataclass
@@ -35,11 +43,15 @@ class Session:
         return http.client.HTTPSConnection("127.0.0.1", self.port, context=ssl._create_unverified_context(), timeout=120)
 
     def send(self, method, path, body=None, content=api_servers.JSON, **headers):
-        """Sends a request. A `str` body is parsed as YAML and sent as JSON; `bytes` are sent unchanged."""
+        """Sends a request. A `str` body is parsed as YAML and sent as JSON; `bytes` are sent unchanged. A list repeats a header."""
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(yaml.safe_load(body) if isinstance(body, str) else body).encode()
         headers = {"Authorization": "Bearer admin", "User-Agent": "compare", "Content-Type": content} | headers
-        self.connection.request(method, path, body, headers)
+        self.connection.putrequest(method, path, skip_accept_encoding="Accept-Encoding" in headers)
+        for name, values in (headers | {"Content-Length": len(body or b"")}).items():
+            for value in values if isinstance(values, list) else [values]:
+                self.connection.putheader(name, value)
+        self.connection.endheaders(body)
         response = self.connection.getresponse()
         parse = {api_servers.JSON: json.loads, "application/yaml": yaml.safe_load}.get(response.headers["Content-Type"], bytes.decode)
         return Answer(response.status, parse(response.read()), sorted(response.headers.get_all("Warning", [])))
