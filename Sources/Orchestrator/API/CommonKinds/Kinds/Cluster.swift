@@ -31,6 +31,7 @@ struct NamespaceStrategy: ResourceStrategy {
 
   func prepareForStatusUpdate(_ namespace: inout Value, from old: Value) {
     namespace["spec"] = old["spec"]
+    if namespace["status"]["phase"].isEmpty { namespace["status"]["phase"] = "Active" }
   }
 
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] {

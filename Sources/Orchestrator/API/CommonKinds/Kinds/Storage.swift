@@ -74,7 +74,7 @@ struct PersistentVolumeClaimStrategy: ResourceStrategy {
     Self.alignSources(&before)
     if before["volumeName"].isEmpty { before["volumeName"] = new["volumeName"] }
     // The beta annotation names the class too, and quotas count by class. Its value may only move into the field.
-    let key: String = "volume.beta.kubernetes.io/storage-class"
+    let key: String = StorageClassView.betaKey
     let (annotation, known): (Value, Value) = (
       claim["metadata"]["annotations"][key], old["metadata"]["annotations"][key]
     )

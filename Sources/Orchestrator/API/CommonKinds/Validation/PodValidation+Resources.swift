@@ -150,6 +150,9 @@ extension PodValidation {
       if !containerResources.contains(name) {
         problems.append("must be a standard resource for containers")
       }
+    } else if name.hasPrefix("requests."), !name.contains("kubernetes.io/") {
+      // A quota would take the name for the requests of another resource.
+      problems.append("doesn't follow extended resource name standard")
     }
     return problems
   }

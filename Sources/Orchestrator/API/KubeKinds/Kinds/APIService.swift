@@ -32,12 +32,13 @@ struct APIServiceStrategy: ResourceStrategy {
   func validate(_ object: Value) -> [FieldError] {
     let (spec, path) = (object["spec"], FieldPath("spec"))
     let (group, version) = (spec["group"].string ?? "", spec["version"].string ?? "")
-    let (name, wanted) = (object["metadata"]["name"].string ?? "", "\(version).\(group)")
+    let wanted: String = "\(version).\(group)"
     var errors: [FieldError] = []
-    if name != wanted {
+    for field in ["generateName", "name"] {
+      guard let name: String = object["metadata"][field].string, name != wanted else { continue }
       let rule = #"must be `spec.version+"."+spec.group`: "#
       errors.append(
-        .invalid(FieldPath("metadata").child("name"), .string(name), rule + quoted(wanted)))
+        .invalid(FieldPath("metadata").child(field), .string(name), rule + quoted(wanted)))
     }
     if group.isEmpty, version != "v1" {
       errors.append(
