@@ -3,7 +3,7 @@
 import yaml
 from cases import sample
 from identities import ROOT_USER, node
-from session import url
+from session import STRATEGIC, url
 
 from guards.subresources import merged
 
@@ -79,6 +79,9 @@ def pod_specs(cluster):
                                 (False, "gated", terms % "{matchExpressions: [{key: a, operator: In}]}"),
                                 (False, "nowhere", terms % "{matchExpressions: [{key: a, operator: Exists}]}")]:
         cluster.tries("edit", "PATCH", f"{pods}/{name}", "{spec: {%s}}" % spec, allowed=allowed)
+    for seconds in 5.0, 5.5:
+        cluster.tries("edit", "PATCH", pods + "/gated", {"spec": {"activeDeadlineSeconds": seconds}}, STRATEGIC,
+                      allowed=seconds == 5, shows="spec.activeDeadlineSeconds")
     for extra in "", device, "lifecycle: {}", "volumeMounts: [{name: v, mountPath: /v, subPath: a}]":
         cluster.tries(ROOT_USER, "PATCH", pods + "/gated/ephemeralcontainers",
                       "{spec: {ephemeralContainers: [{name: d, image: i, %s}]}}" % extra, allowed=not extra)

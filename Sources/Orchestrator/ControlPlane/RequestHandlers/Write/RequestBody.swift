@@ -65,14 +65,28 @@ struct RequestBody: Sendable {
     var (object, unknown) = (value, [String]())
     try PodStatusWrite.skippingSpec(of: &object, from: old, resource, subresource: subresource) {
       (object) throws(StatusError) in
-      let decoded = try resource.decode(object) { error in
-        patch.refusal(of: value, patch.kind == .strategic ? error.patchMessage : error.message)
+      var decoded: Schema.Decoded
+      do throws(StatusError) {
+        decoded = try resource.decode(object) { patch.refusal(of: value, $0.message) }
+      } catch  where patch.kind == .strategic {
+        // In a strategic merge patch, Kubernetes takes `1.0` for an integer.
+        decoded = try resource.decode(Self.withIntegers(object)) { patch.refusal(of: value, $0.patchMessage) }
       }
       (object, unknown) = (decoded.value, decoded.unknownFields)
     }
     self.value = object
     self.unknown = unknown
     duplicates = patch.duplicates
+  }
+
+  /// The value with each whole floating-point number as an integer.
+  private static func withIntegers(_ value: Value) -> Value {
+    switch value {
+    case .double(let number): Int64(exactly: number).map(Value.integer) ?? value
+    case .array(let elements): .array(elements.map(withIntegers))
+    case .object: .object(Value.Object(value.members.map { ($0.key, withIntegers($0.value)) }))
+    default: value
+    }
   }
 
   /// Applies the client's wish about what strict validation found.
