@@ -58,6 +58,10 @@ enum CRIMounts {
   private static func prepare(_ mount: ContainerConfiguration.Mount, at place: String) throws
     -> ContainerConfiguration.Mount
   {
+    // Binding the root directory at `place` would put all of the machine's mounts into a pod's folder.
+    if mount.isReadOnly, mount.isReadOnlyBelow, Disk.realPath(mount.source) == "/" {
+      throw RuntimeError(.system, "recursiveReadOnly can't be enforced on the hostPath / with containerd")
+    }
     let isRecursive = try mount.isReadOnly && mount.isReadOnlyBelow && !MountTable.list(below: mount.source).isEmpty
     let options = mount.options.compactMap { flags[$0] }.reduce(0, |)
     guard !mount.part.isEmpty || options != 0 || isRecursive else { return mount }
