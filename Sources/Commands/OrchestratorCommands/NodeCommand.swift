@@ -159,6 +159,10 @@ struct NodeCommand: AsyncParsableCommand {
     guard cgroupRoot.hasPrefix("/"), cgroupRoot.count > 1, !cgroupRoot.contains("..") else {
       throw UsageFailure("--cgroup-root must be a path such as /martlet, not '\(cgroupRoot)'")
     }
+    // The API server would refuse the status of every pod for its `hostIP`.
+    if let first: String = address?.commaSeparated.first, !IPAddress.isValid(first) {
+      throw UsageFailure("--node-ip must be an IP address, not '\(first)'")
+    }
     if let clusterDns, !IPAddress.isValid(clusterDns) {
       throw UsageFailure("--cluster-dns must be an address, not '\(clusterDns)'")
     }
