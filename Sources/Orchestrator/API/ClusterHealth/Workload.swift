@@ -28,7 +28,7 @@ public struct Workload: Sendable {
       $0["status"] == ($0["type"] == "Progressing" ? "False" : "True")
         && ["ReplicaFailure", "Progressing", "Failed"].contains($0["type"].string ?? "")
     }
-    let cause: Value? = view.condition("ReplicaFailure").flatMap { $0["status"] == "True" ? $0 : nil } ?? failed
+    let cause: Value? = view.condition("ReplicaFailure").flatMap { $0["status"] == "True" ? .some($0) : nil } ?? failed
     failure = view.isBeingDeleted ? nil : cause.map { $0["message"].string ?? $0["reason"].string ?? "" }
   }
 }
