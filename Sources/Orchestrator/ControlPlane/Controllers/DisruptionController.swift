@@ -152,7 +152,7 @@ struct DisruptionController: Sendable {
   ) -> (uid: String, replicas: Int64)? {
     func found(_ informer: Informer, _ owner: OwnerReference) -> Value? {
       informer.get(namespace: namespace, name: owner.name).flatMap {
-        AnyObjectView($0).uid == owner.uid ? $0 : nil
+        AnyObjectView($0).uid == owner.uid ? .some($0) : nil
       }
     }
     switch owner.kind {
