@@ -38,7 +38,7 @@ package final class AdmissionChain: Sendable {
     _ steps: ArraySlice<WriteStep>, _ write: WriteRequest, _ state: inout WriteState
   ) async throws(StatusError) {
     for step in steps where step.applies(to: write) {
-      if state.isNoOp, step != .policiesAndWebhooks { continue }
+      if state.isNoOp, step != .policiesAndWebhooks, step != .certificateSigner { continue }
       switch step {
       case .defaulting:
         Self.applyDefaults(write, &state)

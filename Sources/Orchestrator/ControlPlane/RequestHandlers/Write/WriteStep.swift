@@ -26,7 +26,7 @@ enum WriteStep: CaseIterable {
   /// After the strategy, which discards what a status update does to the spec.
   case olderBuildTaint
   case customResourceNaming
-  /// An update that changes nothing skips to the policies and webhooks, and isn't stored.
+  /// An update that changes nothing isn't stored, and takes only `certificateSigner` and `policiesAndWebhooks`.
   case noOpDetection
   /// A write whose cluster IP or node port turns out to be taken resumes here.
   case serviceAllocation
