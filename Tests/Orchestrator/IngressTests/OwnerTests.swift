@@ -113,6 +113,16 @@ private struct Cluster {
     #expect(cluster.conflicts("blog").isEmpty && cluster.answers("a.test/cart/pay") == alone.answers("a.test/cart/pay"))
   }
 
+  @Test func `only the holder of a certificate gets a challenge below another namespace's path`() {
+    var cluster = Cluster()
+    let (own, foreign) = ("a.test/.well-known/acme-challenge/1", "a.test/.well-known/acme-challenge/2")
+    cluster.apply("shop", "a.test/cart tls")
+    cluster.apply("blog", "a.test/")
+    cluster.apply("shop", own + " Exact", name: "solver")
+    cluster.apply("other", foreign + " Exact tls", name: "solver")
+    #expect(cluster.answers(own, foreign) == "shop blog")
+  }
+
   @Test func `no rule takes a request from another namespace`() {
     let paths = [
       "", "/", "/a", "/A/", "/a/b", "/./b", "/b", "/(.*)", "/a(/|$)(.*)", "/[ab]/b", "/b|/a", "/a/*", "/a.b",

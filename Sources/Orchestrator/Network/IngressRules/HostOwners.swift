@@ -106,12 +106,16 @@ struct HostOwners: Sendable {
           && $0.claim.path.utf8.count >= held.path.utf8.count
       }
     }
+    // The holder of the certificate must be able to renew it, although another namespace has `/`.
+    let isRenewal: Bool =
+      claim.kind != .pattern && claim.path.hasPrefix("/.well-known/acme-challenge/")
+      && own.contains { $0.claim.kind == .certificate }
     for holder in namespaces where holder != new.namespace {
       let isShared = shares(holder, with: new.namespace)
       for held in byNamespace[holder] ?? [] {
         // Patterns with the same start may still match different paths.
         if held.claim == claim, claim.kind != .pattern { return held }
-        if isShared { continue }
+        if isShared || isRenewal { continue }
         if claim.kind == .certificate, holder == namespaces.first { return held }
         if claim.takes(from: held.claim), !hasRequests(of: held.claim) { return held }
       }

@@ -148,7 +148,7 @@ final class IngressController: Sendable {
     }
     if !record.truncated.isEmpty {
       context.log.warning(
-        "the record of Ingress owners is full: only their age protects some Ingresses of {namespaces}",
+        "the record of Ingress owners is full: other namespaces can take some hosts of {namespaces}",
         metadata: ["namespaces": "\(record.truncated.sorted().prefix(10))"])
     }
     return record.text

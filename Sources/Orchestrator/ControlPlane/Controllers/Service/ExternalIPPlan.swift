@@ -47,15 +47,20 @@ struct ExternalIPPlan {
     podNetworks = nodes.flatMap(CIDR.allAssigned) + nodes.compactMap(NameServerLink.address).map(CIDR.init(host:))
     clusterIPs = Set(Self.canonical(services.flatMap { $0.object["spec"]["clusterIPs"].elements }))
     for service in services { noteBalancer(service) }
-    // First every Service gets what it holds, and only then what it has newly asked for.
-    let asking = services.filter { Self.concerns($0.object) }
+    // First every Service gets what it holds, and only then what it has newly asked for. Recorded holders precede
+    // adopted ones, because a Service may have been edited while no controller ran.
+    func isAdopted(_ service: AnyObjectView) -> Bool {
+      service.condition(Self.conditionType) == nil && wasServed(service)
+    }
+    let concerned: [AnyObjectView] = services.filter { Self.concerns($0.object) }
+    let asking: [AnyObjectView] = concerned.filter { !isAdopted($0) } + concerned.filter(isAdopted)
     let kept: [Grant] = asking.map { service in
-      let isAdopted = service.condition(Self.conditionType) == nil && wasServed(service)
       let held = LoadBalancerPlan.grantedWords(service, Self.conditionType)
       let ports = held.filter { $0.contains("/") }
       // A port that the Service has dropped is free only once its condition no longer lists it.
       let recorded = Grant(addresses: held.subtracting(ports).filter(IPAddress.isValid).sorted(), ports: ports.sorted())
-      return grant(isAdopted ? Grant(askedBy: service) : recorded, to: service.key, keeping: Grant(), isHeld: true)
+      let wanted: Grant = isAdopted(service) ? Grant(askedBy: service) : recorded
+      return grant(wanted, to: service.key, keeping: Grant(), isHeld: true)
     }
     for (port, service) in LoadBalancerPlan.nodePorts(of: services) {
       owners[Self.everyNode, default: []].append((service, [port]))
@@ -129,6 +134,12 @@ struct ExternalIPPlan {
       } else if !keptAddresses.contains(address), isUsed(address),
         let text = firstRefusal(asked.ports.filter(keptPorts.contains), [address])
       {
+        result.refusals.append(text)
+      } else if !keptAddresses.contains(address), asked.addresses.count > 1, isUsed(address),
+        asked.ports.allSatisfy({ firstRefusal([$0], [address]) != nil }),
+        let text = firstRefusal(asked.ports, [address])
+      {
+        // An address that has no port to give must not cost the ports at the other addresses.
         result.refusals.append(text)
       } else {
         result.addresses.append(address)

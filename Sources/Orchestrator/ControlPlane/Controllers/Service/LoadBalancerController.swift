@@ -39,8 +39,13 @@ struct LoadBalancerController: Sendable {
       }
       queue.add(0, after: Self.nodeBatching)
     }
-    for type in [ResourceType.ingresses, .ingressClasses] {
-      context.informer(type).addHandler { _ in queue.add(0, after: Self.nodeBatching) }
+    context.informer(.ingresses).addHandler { change in
+      if case .updated(let old, let new) = change, IngressView(old).className == IngressView(new).className { return }
+      queue.add(0, after: Self.nodeBatching)
+    }
+    context.informer(.ingressClasses).addHandler { change in
+      let yields: Set<[String]> = Set(change.versions.map { IngressClasses([$0]).yieldsPortsTo })
+      if yields.count > 1 || IngressClasses.affectsIngresses(change.versions) { queue.add(0, after: Self.nodeBatching) }
     }
     context.informer(.pods).addHandler { if $0.movesHostPort { queue.add(0, after: Self.nodeBatching) } }
     context.informer(.endpointSlices).addHandler { change in
