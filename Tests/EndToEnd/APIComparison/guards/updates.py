@@ -107,6 +107,16 @@ def restarts(cluster):
                     exception="kubelets' reports")
 
 
+def generations(cluster):
+    pods = f"/api/v1/namespaces/{cluster.namespace('generations')}/pods"
+    cluster.create(pods, pod())
+    report = "{status: {conditions: [{status: 'True', type: %s}, {status: 'True', type: %s}]}}"
+    cluster.patch(pods + "/new/status", report % ("A, observedGeneration: 3", "B, observedGeneration: 4"))
+    for pair in ("A", "B"), ("B", "A"), ("C", "B, observedGeneration: 2"):
+        cluster.allows(ROOT_USER, "PATCH", pods + "/new/status", report % pair,
+                       shows="status.conditions.0.observedGeneration status.conditions.1.observedGeneration")
+
+
 class Objects:
     """Writes variations of a collection's sample in the namespace `kinds`."""
 
@@ -150,6 +160,13 @@ def storage(cluster):
     volumes.store("movable", """metadata: {annotations: {pv.kubernetes.io/provisioned-by: martlet.io/local}}, spec: {csi: null,
         local: {path: /a}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: a, operator: Exists}]}]}}}""")
     volumes.patches(False, "movable", "spec: {local: {path: /b}}", exception="moved local volumes")
+    placed = "spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: %s, operator: In, values: [%s]}]}]}}}"
+    old, stable = "failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"
+    volumes.store("zonal", placed % (old, "east"))
+    volumes.patches(False, "zonal", placed % (stable, "west"))
+    volumes.patches(False, "zonal", placed % ("topology.kubernetes.io/region", "east"))
+    volumes.patches(True, "zonal", placed % (stable, "east"), dry=False, shows="spec.nodeAffinity")
+    volumes.patches(False, "zonal", placed % (old, "east"))
 
 
 def workloads(cluster):
@@ -215,4 +232,4 @@ def kinds(cluster):
         part(cluster)
 
 
-SECTIONS = [annotations, pod_specs, restarts, kinds]
+SECTIONS = [annotations, pod_specs, restarts, generations, kinds]

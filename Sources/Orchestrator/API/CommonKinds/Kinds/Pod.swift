@@ -80,6 +80,7 @@ struct PodStrategy: VersionedStrategy {
     if pod["status"]["observedGeneration"].integer ?? 0 == 0 {
       pod["status"]["observedGeneration"] = old["status"]["observedGeneration"]
     }
+    Self.keepConditionGenerations(of: &pod, from: old["status"]["conditions"])
     // `podIP` is the first of `podIPs`, and wins where they differ.
     let address = pod["status"]["podIP"]
     if address.isEmpty {
@@ -95,6 +96,22 @@ struct PodStrategy: VersionedStrategy {
       pod["status"]["qosClass"] =
         old["status"]["qosClass"].isEmpty
         ? Value(PodView(old).qosClass.rawValue) : old["status"]["qosClass"]
+    }
+  }
+
+  /// A condition that is sent without `observedGeneration` keeps the stored one.
+  private static func keepConditionGenerations(of pod: inout Value, from stored: Value) {
+    let key: String = "observedGeneration"
+    guard stored.elements.contains(where: { $0.has(key) }) else { return }
+    // Conditions seldom move, so most writes never fill this dictionary.
+    var byType: [String?: Value] = [:]
+    for (index, condition) in pod["status"]["conditions"].elements.enumerated() where condition[key].integer ?? 0 == 0 {
+      var known: Value = stored[index]
+      if known["type"] != condition["type"] {
+        if byType.isEmpty { for old in stored.elements.reversed() { byType[old["type"].string] = old } }
+        known = byType[condition["type"].string] ?? .null
+      }
+      if let generation: Value = known.find(key) { pod["status"]["conditions"][index][key] = generation }
     }
   }
 

@@ -246,12 +246,26 @@ struct PersistentVolumeStrategy: ResourceStrategy {
       errors.append(
         .forbidden(FieldPath("spec.volumeAttributesClassName"), "update from non-nil value to nil is forbidden"))
     }
+    Self.adoptStableLabels(of: volume["spec"]["nodeAffinity"], in: &old["spec"]["nodeAffinity"])
     // What is on a volume is where it is. Where nobody had said, somebody may.
     for field in ["volumeMode", "nodeAffinity"] where volume["spec"][field] != old["spec"][field] {
       if field == "nodeAffinity", old["spec"][field].isNull { continue }
       errors.append(.invalid(FieldPath(field), volume["spec"][field], "field is immutable"))
     }
     return errors
+  }
+
+  /// A node affinity may replace a beta label with its successor, since newer nodes may lack the beta label.
+  private static func adoptStableLabels(of affinity: Value, in old: inout Value) {
+    let (terms, list): (String, String) = ("nodeSelectorTerms", "matchExpressions")
+    for (termIndex, term) in old["required"][terms].elements.enumerated() {
+      for (index, requirement) in term[list].elements.enumerated() {
+        guard let stable: String = PodWarnings.oldLabels[requirement["key"].string ?? ""]?.instead,
+          affinity["required"][terms][termIndex][list][index]["key"].string == stable
+        else { continue }
+        old["required"][terms][termIndex][list][index]["key"] = Value(stable)
+      }
+    }
   }
 }
 

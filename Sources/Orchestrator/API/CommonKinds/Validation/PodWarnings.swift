@@ -6,7 +6,7 @@ import KubeAPI
 /// Source: Kubernetes, "Warning: Helpful Warnings Ahead", and the texts that kube-apiserver has for pods.
 public struct PodWarnings {
   /// Labels of nodes that have other names by now.
-  private static let oldLabels = [
+  static let oldLabels: [String: (since: String, instead: String)] = [
     "beta.kubernetes.io/arch": (since: "v1.14", instead: "kubernetes.io/arch"),
     "beta.kubernetes.io/os": (since: "v1.14", instead: "kubernetes.io/os"),
     "beta.kubernetes.io/instance-type": (since: "v1.17", instead: "node.kubernetes.io/instance-type"),
