@@ -27,6 +27,18 @@ import Testing
     }
   }
 
+  @Test(arguments: [("first", 3), ("second", 0)])
+  func `a pod's status maps a resource to each request once`(request: String, duplicates: Int) {
+    var pod: Value = ["spec": ["containers": [["name": "c", "resources": ["requests": ["example.com/gpu": "2"]]]]]]
+    let mappings: [Value] = ["first", request].map { (name: String) in
+      ["containerName": "c", "resourceName": "example.com/gpu", "requestName": Value(name)]
+    }
+    pod["status"]["extendedResourceClaimStatus"] = ["resourceClaimName": "a", "requestMappings": .array(mappings)]
+    var validation: PodValidation = PodValidation()
+    validation.validate(devicesOfPod: pod, FieldPath("status"))
+    #expect(validation.errors.all.map(\.type) == Array(repeating: .duplicate, count: duplicates))
+  }
+
   private func outcome(of command: GoldenCommand, at version: KubernetesVersion) throws -> [String] {
     let documents = try command.documents.map { try Value(json: $0) }
     let kind = try #require(GroupVersionKind(of: documents[0]))

@@ -148,7 +148,7 @@ struct JobStrategy: VersionedStrategy {
     let isIdle: Bool =
       job["status"]["active"].integer ?? 0 == 0
       && (isNew || AnyObjectView(job).condition("Suspended")?["status"] == "True")
-    let isMovable: Bool = isNew || isIdle && version.has(.mutableSchedulingDirectivesForSuspendedJobs)
+    let isMovable: Bool = version.has(.mutableSchedulingDirectivesForSuspendedJobs) ? isIdle : isNew
     var rest: Value = isMovable ? Self.withoutPlacement(template) : template
     for list in ["containers", "initContainers"] where isIdle && version.has(.mutablePodResourcesForSuspendedJobs) {
       for index in rest["spec"][list].elements.indices { rest["spec"][list][index].remove("resources") }

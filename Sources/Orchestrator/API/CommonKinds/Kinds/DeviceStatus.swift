@@ -36,7 +36,12 @@ extension PodValidation {
       check(claim["resourceClaimName"], path.child("resourceClaimName"), rule: TextRule.subdomain)
       require(["requestMappings"], of: claim, path)
       let specs: [String: Value] = Self.byName(PodView(pod).initContainers + PodView(pod).containers)
+      let fields: [String] = ["containerName", "resourceName", "requestName"]
+      var seen: Set<[String?]> = []
       for (mapping, path) in items(claim["requestMappings"], path.child("requestMappings")) {
+        if !seen.insert(fields.map { mapping[$0].string }).inserted {
+          for field in fields { errors.append(.duplicate(path.child(field), mapping[field])) }
+        }
         require(["containerName", "resourceName"], of: mapping, path)
         required(mapping["requestName"], path.child("requestName"), rule: TextRule.label)
         named(mapping["resourceName"], path.child("resourceName")) {
