@@ -177,6 +177,29 @@ struct QuotaTests {
     #expect(!QuotaView(changed).isCounted)
   }
 
+  @Test func `let a pod pay for one ResourceClaim at most`() {
+    func claim(_ name: Value, of apiVersion: Value = "v1", uid: Value = "1") -> Value {
+      var claim: Value = ["spec": ["devices": ["requests": [["exactly": ["deviceClassName": "gpu"]]]]]]
+      let owner: Value = ["apiVersion": apiVersion, "kind": "Pod", "name": "p", "uid": uid, "controller": true]
+      claim["metadata"] = ["name": name, "uid": name, "ownerReferences": [owner]]
+      claim["metadata"]["annotations"][ResourceClaimView.extendedResourceKey] = "true"
+      return claim
+    }
+    func isPaid(_ claim: Value, stored: [Value] = [], statusNames name: Value = .null) -> Bool {
+      let resource: String = DeviceClassView.resourcePrefix + "gpu"
+      var pod: Value = Self.pod([resource: "1"])
+      pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"] = name
+      let extended = ExtendedResourceQuota(classes: [], claims: stored) { [pod] _ in pod }
+      return QuotaUsage.of(claim, QuotaResources.deviceClaims, extended: extended)["requests." + resource].isZero
+    }
+    #expect(isPaid(claim("a")) && isPaid(claim("a"), stored: [claim("a")]))
+    #expect(isPaid(claim("a"), stored: [claim("b")], statusNames: "a"))
+    #expect(!isPaid(claim("a"), statusNames: "b"))
+    #expect(!isPaid(claim("a", of: "other.test/v1")))
+    // An update moves the claim to a pod that has one already.
+    #expect(!isPaid(claim("a"), stored: [claim("a", uid: "2"), claim("b")]))
+  }
+
   @Test("don't count themselves when they go")
   func itself() {
     let quota = Self.quota(["resourcequotas": "2"], used: ["resourcequotas": "1"])

@@ -246,11 +246,19 @@ private struct Cases {
     ]
     let metadata: Value = [
       "generateName": "gpu-", "annotations": [ResourceClaimView.extendedResourceKey: "true"],
-      "ownerReferences": [owner],
+      "ownerReferences": [owner], "labels": ["paid": "true"],
     ]
     try await makeClaim(metadata)
     #expect(try await used() == ["2", "2"])
     #expect(try await refusal { try await makeClaim(metadata) }.contains("exceeded quota"))
+    let paid: String = AnyObjectView(try await admin.list(.resourceClaims, labelSelector: "paid")["items"][0]).name
+    for key in ["annotations", "ownerReferences"] {
+      let patch: Value = try Value(json: Array(#"{"metadata": {"\#(key)": null}}"#.utf8))
+      let why = try await refusal {
+        try await admin.patch(.resourceClaims, namespace: "default", name: paid, .merge, patch)
+      }
+      #expect(why.contains("exceeded quota"))
+    }
     try await admin.delete(.resourceClaims, namespace: "default", name: "plain")
     #expect(try await used() == ["1", "1"])
 

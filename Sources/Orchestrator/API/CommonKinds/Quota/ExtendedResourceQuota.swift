@@ -8,9 +8,8 @@ import KubeAPI
 /// controller counts again when they change. Source: Kubernetes, "Resource Quotas"; KEP-5004.
 public struct ExtendedResourceQuota: Sendable {
   private let classes: [DeviceClassView]
-  /// The number of extended resource claims that each pod controls, by the pod's UID.
-  private let claimCounts: [String: Int]
-  private let known: Set<String>
+  /// The UIDs of the extended resource claims that each pod controls, by the pod's UID.
+  private let claimsByPod: [String: [String]]
   private let pod: @Sendable (_ name: String) -> Value?
 
   /// - Parameters:
@@ -18,8 +17,11 @@ public struct ExtendedResourceQuota: Sendable {
   ///   - pod: looks up a pod in that namespace.
   public init(classes: [Value], claims: [Value], pod: @escaping @Sendable (_ name: String) -> Value?) {
     (self.classes, self.pod) = (classes.map(DeviceClassView.init), pod)
-    claimCounts = claims.compactMap { Self.owner(of: $0)?["uid"].string }.reduce(into: [:]) { $0[$1, default: 0] += 1 }
-    known = Set(claims.map { AnyObjectView($0).uid })
+    claimsByPod = claims.reduce(into: [:]) { all, claim in
+      if let uid: String = Self.owner(of: claim)?["uid"].string {
+        all[uid, default: []].append(AnyObjectView(claim).uid)
+      }
+    }
   }
 
   /// The reference to the pod that a claim says it was made for.
@@ -43,12 +45,13 @@ public struct ExtendedResourceQuota: Sendable {
   }
 
   private func payer(of claim: Value) -> Value? {
-    guard let owner: Value = Self.owner(of: claim),
+    guard let owner: Value = Self.owner(of: claim), owner["apiVersion"] == "v1",
       let pod: PodView = owner["name"].string.flatMap(pod).map(PodView.init),
       pod.uid == owner["uid"].string
     else { return nil }
     let view: AnyObjectView = AnyObjectView(claim)
-    let others: Int = claimCounts[pod.uid, default: 0] - (known.contains(view.uid) ? 1 : 0)
-    return pod.extendedResourceClaimName == view.name || others == 0 && pod.nodeName.isEmpty ? pod.object : nil
+    if let name: String = pod.extendedResourceClaimName { return name == view.name ? pod.object : nil }
+    let isOnlyClaim: Bool = claimsByPod[pod.uid, default: []].allSatisfy { $0 == view.uid }
+    return isOnlyClaim && pod.nodeName.isEmpty ? pod.object : nil
   }
 }

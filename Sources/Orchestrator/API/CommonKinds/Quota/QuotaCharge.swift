@@ -29,7 +29,7 @@ public struct QuotaCharge: Sendable {
     self.new = new
     self.isReport = isReport
     // What a pod's claim was charged is unknown once the pod is gone. The controller releases it.
-    let released: ExtendedResourceQuota? = extended.flatMap { ExtendedResourceQuota.owner(of: old) == nil ? $0 : nil }
+    let released: ExtendedResourceQuota? = new.isNull && ExtendedResourceQuota.owner(of: old) != nil ? nil : extended
     usage = (QuotaUsage.of(old, resource, extended: released), QuotaUsage.of(new, resource, extended: extended))
   }
 

@@ -43,14 +43,18 @@ final class ResourceQuotaAdmission: Sendable {
 
     /// Whether quotas may count differently after it.
     func matters(to resource: GroupResource) -> Bool {
-      if case .update = self { return QuotaUsage.varies(resource) }
-      return QuotaUsage.isCounted(resource)
+      guard case .update(let old, let new, _) = self else { return QuotaUsage.isCounted(resource) }
+      // A ResourceClaim's spec is immutable, but its metadata says which pod has paid for its devices.
+      return QuotaUsage.varies(resource)
+        || resource == QuotaResources.deviceClaims
+          && ExtendedResourceQuota.owner(of: old) != ExtendedResourceQuota.owner(of: new)
     }
 
     func charge(_ resource: GroupResource, _ extended: ExtendedResourceQuota?) -> QuotaCharge {
       switch self {
       case .creation(let new): QuotaCharge(of: resource, from: .null, to: new, extended: extended)
-      case .update(let old, let new, let isReport): QuotaCharge(of: resource, from: old, to: new, isReport: isReport)
+      case .update(let old, let new, let isReport):
+        QuotaCharge(of: resource, from: old, to: new, isReport: isReport, extended: extended)
       case .deletion(let old): QuotaCharge(of: resource, from: old.value, to: .null, extended: extended)
       }
     }
