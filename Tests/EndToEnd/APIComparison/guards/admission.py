@@ -113,7 +113,8 @@ def limit_ranges(cluster):
     cluster.create(claims, claim("9Gi", name="large"))
     cluster.create(base + "/limitranges", """{metadata: {name: l}, spec: {limits: [
         {type: Container, min: {cpu: 10m}, max: {cpu: 1}, maxLimitRequestRatio: {cpu: 4}},
-        {type: Pod, min: {cpu: 50m}, max: {cpu: 1500m}}, {type: PersistentVolumeClaim, min: {storage: 1Gi}, max: {storage: 2Gi}}]}}""")
+        {type: Pod, min: {cpu: 50m}, max: {cpu: 1500m}}, {type: PersistentVolumeClaim, min: {storage: 1Gi}, max: {storage: 2Gi},
+        maxLimitRequestRatio: {storage: 2}}]}}""")
     cluster.wait(403, "edit", "POST", pods, pod(container=cpu(2)))
     for body in pod(), pod("runtimeClassName: heavy"), pod("initContainers: [{name: first, image: i}]"):
         cluster.allows("edit", "POST", pods, body, shows="spec.containers.0.resources metadata.annotations")
@@ -271,5 +272,19 @@ def object_quotas(cluster):
     cluster.allows("view", "GET", base + "/resourcequotas/all", shows="status.used")
 
 
+def custom_events(cluster):
+    """Quotas exempt the built-in events, but not a custom resource with the same plural."""
+    base, events = home(cluster, "calendar"), "/apis/calendar.test/v1/namespaces/calendar/events"
+    cluster.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", """{metadata: {name: events.calendar.test}, spec: {
+        group: calendar.test, scope: Namespaced, names: {plural: events, kind: Event},
+        versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}""")
+    event = "{apiVersion: calendar.test/v1, kind: Event, metadata: {name: new}}"
+    cluster.wait(200, "root", "GET", events)
+    cluster.allows("root", "POST", events, event)
+    quota(cluster, base, "none", "{secrets: 0, count/events.calendar.test: 0}")
+    cluster.wait(403, "root", "POST", base + "/secrets", "{metadata: {name: new}}")
+    cluster.refuses("root", "POST", events, event)
+
+
 SECTIONS = [namespace_lifecycle, service_accounts, limit_ranges, pod_security_updates, pod_security_versions,
-            priorities_and_runtimes, storage_classes, pod_quotas, object_quotas]
+            priorities_and_runtimes, storage_classes, pod_quotas, object_quotas, custom_events]

@@ -111,7 +111,7 @@ public struct LimitRanges: Sendable {
           limits == nil ? [request] : [("limit", limits?.find(name)), request]
         ) { $0 <= most })
     }
-    for (name, most) in ResourceAmounts(item["maxLimitRequestRatio"]).amounts {
+    for (name, most) in ResourceAmounts(item["maxLimitRequestRatio"]).amounts where limits != nil {
       problems.append(
         problem(
           "\(name) max limit to request ratio per \(type) is \(most)", most, request: requests[name],

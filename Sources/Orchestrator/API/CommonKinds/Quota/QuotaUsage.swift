@@ -6,7 +6,9 @@ import KubeAPI
 /// to the same, nothing here depends on anything but the object, except ``ExtendedResourceQuota``.
 public enum QuotaUsage {
   /// Whether quotas count a kind. Events come and go too fast, and by themselves.
-  public static func isCounted(_ resource: GroupResource) -> Bool { resource.resource != "events" }
+  public static func isCounted(_ resource: GroupResource) -> Bool {
+    resource.resource != "events" || !["", "events.k8s.io"].contains(resource.group)
+  }
 
   /// Whether an object's usage may change while it exists.
   public static func varies(_ resource: GroupResource) -> Bool {
