@@ -83,7 +83,8 @@ extension PodValidation {
   /// A container that has terminated for good stays terminated: Jobs count on that.
   private mutating func validateRestarts(_ statuses: Value, _ list: String, of containers: String, in old: Value) {
     let live: [String: Value] = Self.byName(statuses.elements.filter { !$0["state"].has("terminated") })
-    if live.isEmpty { return }
+    // A kubelet whose status is refused never finishes deleting the pod.
+    if live.isEmpty || PodView(old).isBeingDeleted { return }
     let isEphemeral: Bool = containers == "ephemeralContainers"
     let rules: [Value] = (PodView(old).initContainers + PodView(old).containers).flatMap {
       $0["restartPolicyRules"].elements
