@@ -4,7 +4,15 @@ import Testing
 @Suite(.needs("martlet", "openssl", "etcd", "kubectl", "kubernetes", "python-clients"))
 struct APIComparisonTests {
   @Test func `responses differ from kube-apiserver's only in the documented ways`() throws {
-    let script = Peers.repository + "/Tests/EndToEnd/APIComparison/compare.py"
+    try run("compare.py")
+  }
+
+  @Test func `odd names and numbers in the samples' fields shape no URL, and stop no controller`() throws {
+    try run("odd_fields.py")
+  }
+
+  private func run(_ name: String) throws {
+    let script = Peers.repository + "/Tests/EndToEnd/APIComparison/" + name
     let (python, martlet) = (try #require(Peers.python), try #require(Peers.martlet))
     let outcome = try python.run(["-B", script, martlet.path], seconds: 900)
     #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
