@@ -586,10 +586,10 @@ def begin():
     cluster.apply("Service", "late", spec={"type": "LoadBalancer", "ports": [{"port": 80}]})
     eventually("a later load balancer waits", lambda: "SyncLoadBalancerFailed" in warnings("late"))
     cluster.delete("Ingress", "first")
-    eventually("its turn", lambda: cluster.get("Service", "late")["status"]["loadBalancer"])
-    cluster.delete("Service", "late")
     eventually("the ports are free again", lambda: socket.create_server(("0.0.0.0", 443)).close() is None)
     eventually("the record is gone", lambda: "ingress-port-states" not in str(cluster.get("Node", "a")))
+    assert not cluster.get("Service", "late")["status"]["loadBalancer"], "the Ingress gets no time to return"
+    cluster.delete("Service", "late")
     # Later checks make their own node.
     process.terminate()
     process.wait(30)

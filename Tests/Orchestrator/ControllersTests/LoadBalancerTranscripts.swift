@@ -13,7 +13,7 @@ import Testing
 /// | `service web 80 53/UDP [local] [type=] [class=] [nodePort=]` | a Service's spec; its age and status stay |
 /// | `service web 80 ips=A,B [inherited]` | with `externalIPs`, which were served before the controller started |
 /// | `annotate n1 KEY` | the input becomes the node's annotation `martlet.io/KEY` |
-/// | `ingress [none] [yield=shop/web]` | whether Martlet serves an Ingress, and which Service may take its ports |
+/// | `ingress [none [briefly]] [yield=shop/web]` | whether Martlet serves an Ingress, and which Service may take its ports |
 /// | `stuck web` | writes of this Service's status fail, until the next `stuck` |
 /// | `shadowed` | the node ports that don't get their traffic |
 /// | `pods web n1 …` | the nodes with a ready pod of it |
@@ -29,13 +29,15 @@ struct LoadBalancerWorld {
   private var revision = 0
   private var classes: IngressClasses?
   private var inherited: Set<String> = []
+  private var ingressMayReturn = false
   private var stuck: String = ""
 
   private var plan: LoadBalancerPlan {
     LoadBalancerPlan(
       services: services.sorted { $0.key < $1.key }.map(\.value), nodes: Array(nodes.values),
       slices: { slices[$0] ?? [] }, pods: { _ in pods.sorted { $0.key < $1.key }.map(\.value) }, classes: classes,
-      wasServed: { inherited.contains($0.name) }, settings: settings, now: Timestamp(secondsSinceEpoch: 0))
+      ingressMayReturn: ingressMayReturn, wasServed: { inherited.contains($0.name) }, settings: settings,
+      now: Timestamp(secondsSinceEpoch: 0))
   }
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
@@ -52,6 +54,7 @@ struct LoadBalancerWorld {
     case "annotate":
       nodes[name]?["metadata"]["annotations"]["martlet.io/" + words[0]] = Value(command.input.filter { $0 != "\n" })
     case "ingress":
+      ingressMayReturn = command.has("briefly")
       let annotations: Value = [IngressClasses.yieldAnnotation: Value(command.value("yield"))]
       classes = name == "none" ? nil : IngressClasses([["metadata": ["name": "martlet", "annotations": annotations]]])
     case "stuck": stuck = name

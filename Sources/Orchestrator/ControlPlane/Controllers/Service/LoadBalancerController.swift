@@ -1,3 +1,4 @@
+import HostEnvironment
 import IngressRules
 import KubeAPI
 import KubeClient
@@ -9,6 +10,8 @@ struct LoadBalancerController: Sendable {
   private final class History: Sendable {
     /// By uid, the spec of each Service that the first round found, until its `externalIPs` are judged.
     let inherited: Mutex<[String: Value]?> = Mutex(nil)
+    /// The Ingress's open ports, and when they last changed or this controller first looked.
+    let ingress: Mutex<(ports: Set<String>?, since: MonotonicTime)> = Mutex((nil, .now))
     /// The last `LoadBalancerPlan.shadowedNodePorts`, which have their events.
     let shadowed: Mutex<[String: String]> = Mutex([:])
   }
@@ -17,6 +20,9 @@ struct LoadBalancerController: Sendable {
 
   /// The delay that batches node changes: thousands of nodes may join at once, and each plan reads all nodes.
   private static let nodeBatching = Duration.milliseconds(250)
+  /// How long waiting Services go on waiting once the Ingress has closed a port. Replacing the only Ingress closes
+  /// the ports for a moment, and a Service that got one then would keep it.
+  private static let ingressGrace: Duration = .seconds(30)
   private static let concerned: String = "load balancers and node ports"
 
   init(_ context: ControllerContext, _ settings: LoadBalancerSettings) {
@@ -24,7 +30,7 @@ struct LoadBalancerController: Sendable {
     let services = context.informer(.services)
     let history = History()
     reconciler = Reconciler(name: "load-balancers", queue: queue, workers: 1, log: context.log) { _ in
-      try await Self.reconcile(context, settings, history)
+      try await Self.reconcile(context, Self.plan(context, settings, history, queue), history)
     }
     services.addIndex(Self.concerned) { LoadBalancerPlan.concerns($0) ? [""] : [] }
     services.addHandler { if $0.versions.contains(where: LoadBalancerPlan.concerns) { queue.add(0) } }
@@ -59,7 +65,7 @@ struct LoadBalancerController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func plan(
-    _ context: ControllerContext, _ settings: LoadBalancerSettings, _ history: History
+    _ context: ControllerContext, _ settings: LoadBalancerSettings, _ history: History, _ queue: WorkQueue<Int>
   ) -> LoadBalancerPlan {
     let services = context.informer(.services).list(index: concerned, "")
     let external = services.filter(ExternalIPPlan.concerns).map { AnyObjectView($0) }
@@ -75,19 +81,24 @@ struct LoadBalancerController: Sendable {
     let needsNodes = !external.isEmpty || services.contains { $0["spec"]["type"] == "LoadBalancer" }
     let classes = IngressClasses(context.informer(.ingressClasses).list())
     let hasIngress = needsNodes && context.informer(.ingresses).unordered().contains { classes.serves(IngressView($0)) }
+    let nodes: [Value] = needsNodes ? context.informer(.nodes).list() : []
+    let open: Set<String> = hasIngress ? ReservedPorts.ingressPorts(of: nodes) : []
+    let graceLeft: Duration = history.ingress.withLock { last in
+      if last.ports != open { last = (open, .now) }
+      return ingressGrace - (MonotonicTime.now - last.since)
+    }
+    // No event marks the end of the grace period.
+    if needsNodes, graceLeft > .zero { queue.add(0, after: graceLeft) }
     return LoadBalancerPlan(
-      services: external.isEmpty ? services : context.informer(.services).list(),
-      nodes: needsNodes ? context.informer(.nodes).list() : [],
+      services: external.isEmpty ? services : context.informer(.services).list(), nodes: nodes,
       slices: { context.informer(.endpointSlices).unordered(index: ControllerContext.byService, $0) },
       pods: { context.informer(.pods).list(index: ControllerContext.byHostPort, $0) },
-      classes: hasIngress ? classes : nil, wasServed: { inherited[$0.uid] == $0.object["spec"] }, settings: settings,
-      now: .now)
+      classes: hasIngress ? classes : nil, ingressMayReturn: graceLeft > .zero,
+      wasServed: { inherited[$0.uid] == $0.object["spec"] }, settings: settings, now: .now)
   }
 
-  private static func reconcile(
-    _ context: ControllerContext, _ settings: LoadBalancerSettings, _ history: History
-  ) async throws {
-    let plan = plan(context, settings, history)
+  private static func reconcile(_ context: ControllerContext, _ plan: LoadBalancerPlan, _ history: History) async throws
+  {
     let reported = history.shadowed.withLock { exchange(&$0, with: plan.shadowedNodePorts) }
     for service in context.informer(.services).unordered(index: concerned, "") {
       let key = AnyObjectView(service).key

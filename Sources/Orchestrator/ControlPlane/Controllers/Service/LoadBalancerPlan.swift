@@ -69,10 +69,12 @@ struct LoadBalancerPlan {
   ///   - slices: the EndpointSlices of a Service, by `namespace/name`.
   ///   - pods: the pods with a given host port, such as `80/TCP`, in a fixed order.
   ///   - classes: nil while Martlet serves no Ingress.
+  ///   - ingressMayReturn: whether the Ingress has closed its ports only a moment ago.
   ///   - wasServed: see `ExternalIPPlan`.
   init(
     services: [Value], nodes: [Value], slices: (String) -> [Value], pods: (String) -> [Value],
-    classes: IngressClasses? = nil, wasServed: (AnyObjectView) -> Bool = { _ in false },
+    classes: IngressClasses? = nil, ingressMayReturn: Bool = false,
+    wasServed: (AnyObjectView) -> Bool = { _ in false },
     settings: LoadBalancerSettings, now: Timestamp
   ) {
     // Creation times are whole seconds, so the resourceVersion breaks ties. For a Service that was never updated, that
@@ -81,7 +83,9 @@ struct LoadBalancerPlan {
       (service.object["metadata"]["creationTimestamp"].string ?? "", Int64(service.resourceVersion) ?? 0)
     }
     let services = services.map { AnyObjectView($0) }.sorted { age($0) < age($1) }
-    let reserved = ReservedPorts(settings, nodes: nodes, apiSlices: slices("default/kubernetes"), classes: classes)
+    let reserved = ReservedPorts(
+      settings, nodes: nodes, apiSlices: slices("default/kubernetes"), classes: classes,
+      waiting: ingressMayReturn ? services : [])
     let external = ExternalIPPlan(services: services, nodes: nodes, reserved: reserved, wasServed: wasServed, now: now)
     // A Service gets one write in a round. That write starts the next round.
     defer {

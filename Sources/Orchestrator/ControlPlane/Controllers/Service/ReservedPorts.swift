@@ -8,25 +8,33 @@ struct ReservedPorts {
   private static let nameServer: Set<String> = ["10253/TCP", "10253/UDP"]
 
   private var machines: Set<String>
-  /// For each port of the built-in Ingress, the first node that listens there.
-  private var ingress: [String: String] = [:]
+  private let ingress: Set<String>
+  /// By Service, the messages of its conditions, while refusals for the Ingress's sake outlast the Ingress.
+  private var waiting: [String: String] = [:]
   /// The Services that may take the Ingress's ports.
   private let exempt: [String]
 
   /// - Parameters:
   ///   - apiSlices: the EndpointSlices of the Service `kubernetes`.
   ///   - classes: nil while Martlet serves no Ingress. A node that is down may still report the ports as open.
-  init(_ settings: LoadBalancerSettings, nodes: [Value], apiSlices: [Value], classes: IngressClasses?) {
+  ///   - waiting: the Services that go on waiting for any port of the Ingress that they were refused.
+  init(
+    _ settings: LoadBalancerSettings, nodes: [Value], apiSlices: [Value], classes: IngressClasses?,
+    waiting: [AnyObjectView]
+  ) {
+    ingress = classes == nil ? [] : Self.ingressPorts(of: nodes)
     exempt = classes?.yieldsPortsTo ?? []
     machines = settings.reservedPorts
     machines.formUnion(apiSlices.flatMap { $0["ports"].elements }.compactMap { $0["port"].int }.map { "\($0)/TCP" })
-    for node in nodes {
-      machines.formUnion(MachinePorts.all(of: node))
-      let name = NodeView(node).name
-      for (port, state) in IngressPorts(node: node).states where classes != nil && state != .failed {
-        ingress["\(port)/TCP"] = min(name, ingress["\(port)/TCP"] ?? name)
-      }
+    for node in nodes { machines.formUnion(MachinePorts.all(of: node)) }
+    for service in waiting where !service.conditions.isEmpty {
+      self.waiting[service.key] = service.conditions.compactMap { $0["message"].string }.joined()
     }
+  }
+
+  /// The ports at which the built-in Ingress of any node listens.
+  static func ingressPorts(of nodes: [Value]) -> Set<String> {
+    Set(nodes.flatMap { IngressPorts(node: $0).states.filter { $0.value != .failed }.keys }.map { "\($0)/TCP" })
   }
 
   /// Why a Service can't have a port; nil if it can.
@@ -36,8 +44,10 @@ struct ReservedPorts {
     if machines.contains(port), !(isHeld && Self.nameServer.contains(port)) {
       return "port \(port) is reserved for the nodes themselves"
     }
-    guard let node = ingress[port], !isHeld, !exempt.contains(service) else { return nil }
-    return "port \(port) is in use by the built-in Ingress on node \(node) "
-      + "(an administrator can list this Service in the IngressClass's annotation \(IngressClasses.yieldAnnotation))"
+    if isHeld || exempt.contains(service) { return nil }
+    let cause: String = "port \(port) is in use by the built-in Ingress"
+    guard ingress.contains(port) || waiting[service]?.contains(cause) == true else { return nil }
+    return cause
+      + " (an administrator can list \(service) in the IngressClass's annotation \(IngressClasses.yieldAnnotation))"
   }
 }
