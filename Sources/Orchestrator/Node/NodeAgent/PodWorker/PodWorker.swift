@@ -77,7 +77,7 @@ actor PodWorker {
   let volumes: PodVolumes
   let preparation: ContainerPreparation
   let handlers: HandlerRunner
-  private var probes: ProbeRunner?
+  var probes: ProbeRunner?
   /// A postStart hook that runs; the pod's deletion ends it.
   var postStartHook: Task<Void, any Error>?
   /// An image that a container waits for; the same ends the waiting.
@@ -99,7 +99,7 @@ actor PodWorker {
   /// Whether the object's status may not be the API's.
   private var mustPublish: Bool
   /// How often the containers' probes have had which result, by the labels of `prober_probe_total`.
-  private(set) var probeCounts: [String: Int] = [:]
+  var probeCounts: [String: Int] = [:]
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
 
@@ -350,41 +350,6 @@ actor PodWorker {
     // The ConfigMap or Secret that the pod waits for may have been created.
     if !lifecycle.hasVolumes { hasMountNews = true }
     poke()
-  }
-
-  /// Has the probes run that the lifecycle wants now.
-  private func syncProbes() async {
-    var wanted: [ProbeRunner.Key: ProbeRunner.Wanted] = [:]
-    let sandbox = environment.runtime.pods(uid: pod.uid).last(where: \.isReady)
-    for container in sandbox?.containers ?? [] {
-      guard case .running(let since) = container.state else { continue }
-      for (kind, settings) in lifecycle.probes.active(container.id, isLeaving: isLeaving) {
-        wanted[ProbeRunner.Key(container: container.id, kind: kind)] = ProbeRunner.Wanted(
-          settings: settings, name: container.name, startedAt: since)
-      }
-    }
-    if wanted.isEmpty, probes == nil { return }
-    let runner =
-      probes
-      ?? ProbeRunner(handlers) { [weak self] key, name, outcome in
-        await self?.probed(key, name, outcome)
-      }
-    probes = runner
-    await runner.run(wanted, address: address(sandbox))
-  }
-
-  func address(_ sandbox: SandboxStatus?) -> String? {
-    pod.usesHostNetwork ? environment.addresses.first : sandbox?.address
-  }
-
-  private func probed(
-    _ key: ProbeRunner.Key, _ name: String, _ outcome: ProbeTracker.Outcome
-  ) {
-    let before = lifecycle.probes.verdict(key.container)
-    let announcement = lifecycle.probed(key.kind, key.container, name: name, outcome)
-    if let announcement { announce(announcement) }
-    probeCounts[AgentMetrics.probeLabels(key.kind, outcome, container: name, of: pod), default: 0] += 1
-    if lifecycle.probes.verdict(key.container) != before { poke() }
   }
 
   private var timer: Task<Void, Never>?

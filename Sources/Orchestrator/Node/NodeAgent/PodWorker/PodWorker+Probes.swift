@@ -1,0 +1,40 @@
+import Containers
+import KubeAPI
+
+/// The probes of the pod's running containers.
+extension PodWorker {
+  /// Has the probes run that the lifecycle wants now.
+  func syncProbes() async {
+    var wanted: [ProbeRunner.Key: ProbeRunner.Wanted] = [:]
+    let sandbox = environment.runtime.pods(uid: pod.uid).last(where: \.isReady)
+    for container in sandbox?.containers ?? [] {
+      guard case .running(let since) = container.state else { continue }
+      for (kind, settings) in lifecycle.probes.active(container.id, isLeaving: isLeaving) {
+        wanted[ProbeRunner.Key(container: container.id, kind: kind)] = ProbeRunner.Wanted(
+          settings: settings, name: container.name, startedAt: since)
+      }
+    }
+    if wanted.isEmpty, probes == nil { return }
+    let runner =
+      probes
+      ?? ProbeRunner(handlers) { [weak self] key, name, outcome in
+        await self?.probed(key, name, outcome)
+      }
+    probes = runner
+    await runner.run(wanted, address: address(sandbox))
+  }
+
+  func address(_ sandbox: SandboxStatus?) -> String? {
+    pod.usesHostNetwork ? environment.addresses.first : sandbox?.address
+  }
+
+  private func probed(
+    _ key: ProbeRunner.Key, _ name: String, _ outcome: ProbeTracker.Outcome
+  ) {
+    let before = lifecycle.probes.verdict(key.container)
+    let announcement = lifecycle.probed(key.kind, key.container, name: name, outcome)
+    if let announcement { announce(announcement) }
+    probeCounts[AgentMetrics.probeLabels(key.kind, outcome, container: name, of: pod), default: 0] += 1
+    if lifecycle.probes.verdict(key.container) != before { poke() }
+  }
+}
