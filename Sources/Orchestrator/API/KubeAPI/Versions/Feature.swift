@@ -50,6 +50,8 @@ public struct Feature: Sendable {
   public static let eventsGroupInStandardRoles: Feature = Feature(since: .v135)
   public static let preferCloseDeprecation: Feature = Feature(since: .v135)
   public static let serviceAccountsWithoutSecretsColumn: Feature = Feature(since: .v135)
+  public static let draPrioritizedListScoring: Feature = Feature(since: .v135)
+  public static let balanceImprovementScoring: Feature = Feature(since: .v136)
   public static let externalIPsDeprecation: Feature = Feature(since: .v136)
   public static let defaultIngressClassMark: Feature = Feature(since: .v136)
   public static let nodeArchitectureColumn: Feature = Feature(since: .v136)

@@ -161,7 +161,7 @@ public struct PodView: ObjectView {
 
   /// The host ports that the pod takes: protocol, address (empty for all) and number.
   public var hostPorts: [(protocol: String, address: String, port: Int64)] {
-    containers.flatMap { container in
+    (initContainers.filter { $0["restartPolicy"] == "Always" } + containers).flatMap { container in
       container["ports"].elements.compactMap { port in
         guard let number = port["hostPort"].integer, number > 0 else { return nil }
         return (port["protocol"].string ?? "TCP", port["hostIP"].string ?? "", number)
