@@ -173,11 +173,13 @@ def check_kubelet(admin, kubelet):
     for method, own, other in [
         ("GET", f"{storage}/csinodes/{NODE}", f"{storage}/csinodes/other"),
         ("GET", f"{storage}/volumeattachments/{NODE}", f"{storage}/volumeattachments/other"),
-        ("GET", f"{CORE}/persistentvolumeclaims/data-db-0/status", f"{CORE}/persistentvolumeclaims/other/status"),
         ("GET", f"{CORE}/serviceaccounts/default", "/api/v1/namespaces/default/serviceaccounts/default"),
         ("DELETE", f"{slices}?fieldSelector=spec.nodeName={NODE}", f"{slices}?fieldSelector=spec.nodeName=other"),
     ]:
         assert (kubelet.call(method, own)[0], kubelet.call(method, other)[0]) == (200, 403), own
+    own, other = (f"{CORE}/persistentvolumeclaims/{name}/status" for name in ("data-db-0", "other"))
+    assert [kubelet.call("PATCH", path, {"status": {}})[0] for path in (own, other)] == [200, 403]
+    assert kubelet.status(own) == 403
     assert kubelet.call("DELETE", slices)[0] == 403
 
 
