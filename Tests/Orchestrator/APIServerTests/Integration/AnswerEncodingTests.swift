@@ -30,7 +30,7 @@ struct AnswerEncodingTests {
     guard case .bytes(let bytes) = answer.body else { throw FixtureError("no bytes") }
     #expect(
       String(decoding: bytes, as: UTF8.self)
-        == (expected ? "{\n  \"a\": [\n    1\n  ],\n  \"b\": {}\n}" : #"{"a":[1],"b":{}}"#))
+        == (expected ? "{\n  \"a\": [\n    1\n  ],\n  \"b\": {}\n}" : #"{"a":[1],"b":{}}\#n"#))
   }
 
   @Test("stays as it is where it has a tag, isn't JSON, or would grow too much")
@@ -63,7 +63,7 @@ struct AnswerEncodingTests {
     #expect(bytes.count < text.json.count / 2)
     let directory = TemporaryDirectory()
     try Data(bytes).write(to: URL(fileURLWithPath: directory.path + "/a.gz"))
-    try Data(text.json).write(to: URL(fileURLWithPath: directory.path + "/b"))
+    try Data(text.json + "\n".utf8).write(to: URL(fileURLWithPath: directory.path + "/b"))
     let outcome = try await Shell.runApart(
       "gunzip -c \(directory.path)/a.gz | cmp - \(directory.path)/b")
     #expect(outcome.code == 0, "\(outcome.output)")

@@ -31,6 +31,10 @@ struct LongListTests {
         let isWhole = list["items"].elements.map { $0["data"]["text"].string } == texts
         #expect(isWhole && !list["metadata"]["resourceVersion"].isEmpty, "\(options)")
       }
+      for path in ["long/configmaps", "long/configmaps/map-1000", "long/configmaps/absent", "long/secrets"] {
+        let ending = try await server.ask("/api/v1/namespaces/\(path)", "-A test").body.suffix(2)
+        #expect(ending.elementsEqual("}\n".utf8), "\(path)")
+      }
       // An informer takes a list that is longer than the longest answer of its client.
       let client = try APIClient(
         Kubeconfig(path: server.directory.path + "/kubeconfig"), userAgent: "test", responseBytes: 64 << 10)

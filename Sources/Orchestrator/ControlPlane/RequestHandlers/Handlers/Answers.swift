@@ -46,7 +46,11 @@ struct Answers: Sendable {
     _ object: StoredObject, of resource: ResourceDefinition, status: Int = 200
   ) -> HTTPResponse {
     if format == AnswerFormat(), resource.storage.isIdentity {
-      return bytes(object.json, status: status)
+      var text: [UInt8] = []
+      text.reserveCapacity(object.packed.count + 1)
+      object.packed.append(to: &text)
+      text.append(UInt8(ascii: "\n"))
+      return bytes(text, status: status)
     }
     if let form = protobufForm(of: resource) {
       return bytes(form.body(object.message(in: form, servedBy: resource.storage)), status: status)
@@ -145,12 +149,12 @@ struct Answers: Sendable {
     _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value
   ) -> [UInt8] {
     var bytes = listBeginning(of: resource, metadata: metadata)
-    bytes.reserveCapacity(objects.reduce(bytes.count + 2) { $0 + $1.packed.count + 1 })
+    bytes.reserveCapacity(objects.reduce(bytes.count + 3) { $0 + $1.packed.count + 1 })
     for (index, object) in objects.enumerated() {
       if index > 0 { bytes.append(UInt8(ascii: ",")) }
       object.packed.append(to: &bytes)
     }
-    bytes.append(contentsOf: "]}".utf8)
+    bytes.append(contentsOf: "]}\n".utf8)
     return bytes
   }
 
@@ -182,7 +186,7 @@ struct Answers: Sendable {
 
   private func encode(_ value: Value, status: Int) -> HTTPResponse {
     switch format.encoding {
-    case .json: bytes(value.json, status: status)
+    case .json: bytes(value.jsonLine, status: status)
     // JSON is YAML, too.
     case .yaml: bytes(value.fitsYAMLWriter ? Array(YAML.text(of: value).utf8) : value.json, status: status)
     case .protobuf: .protobuf(value, status: status)
@@ -196,6 +200,9 @@ struct Answers: Sendable {
 }
 
 extension Value {
+  /// kube-apiserver ends compact JSON with a newline, and some clients compare whole responses.
+  fileprivate var jsonLine: [UInt8] { json + [UInt8(ascii: "\n")] }
+
   /// Whether writing this in YAML's block style takes at most 128 MiB. The writer holds some hundred bytes for each key
   /// and value, and indents each line of a text.
   var fitsYAMLWriter: Bool { yamlWriterBytes(depth: 0) <= 128 << 20 }
@@ -219,7 +226,7 @@ extension HTTPResponse {
   package init(_ error: StatusError) {
     self.init(
       status: error.code, fields: ["Content-Type": "application/json"],
-      body: .bytes(error.value.json))
+      body: .bytes(error.value.jsonLine))
     if let seconds = error.details?.retryAfterSeconds, seconds > 0 {
       fields["Retry-After"] = String(seconds)
     }
@@ -252,6 +259,6 @@ extension HTTPResponse {
 
   package static func json(_ value: Value, status: Int = 200) -> HTTPResponse {
     HTTPResponse(
-      status: status, fields: ["Content-Type": "application/json"], body: .bytes(value.json))
+      status: status, fields: ["Content-Type": "application/json"], body: .bytes(value.jsonLine))
   }
 }

@@ -97,7 +97,7 @@ struct ListStream: Sendable {
       }
       if piece.count >= Limits.pieceBytes { try await send(isLast: false) }
     }
-    if protobuf == nil { piece += "]}".utf8 }
+    if protobuf == nil { piece += "]}\n".utf8 }
     try await send(isLast: true)
   }
 }
