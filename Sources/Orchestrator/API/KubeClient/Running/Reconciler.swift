@@ -6,8 +6,7 @@ import Primitives
 /// Works through a queue of keys with a function that brings one object's world in line.
 ///
 /// `reconcile` is called for one key at a time by each of a few workers; what it throws is logged and
-/// the key tried again later. A conflict is no error worth a line: somebody else was faster, and the cache
-/// will tell.
+/// the key tried again later. Losing a race is not worth a warning, because the cache is about to show the winner.
 public struct Reconciler<Key: Hashable & Sendable>: Sendable {
   public let name: String
   public let queue: WorkQueue<Key>
@@ -56,6 +55,13 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
     metrics.followHistogram(.init("workqueue_queue_duration_seconds", "How long a key waited."), labels) { queue.waits }
   }
 
+  /// Whether another client has changed or deleted the object, or its namespace.
+  static func isRace(_ error: any Error) -> Bool {
+    guard let error = error as? StatusError else { return false }
+    return error.code == 409 || error.code == 404 && error.details?.name.isEmpty == false
+      || error.details?.causes.contains { $0.reason == "NamespaceTerminating" } == true
+  }
+
   private func work() async {
     let duration = ComponentMetrics.Family(
       "workqueue_work_duration_seconds", "How long the work on a key took.")
@@ -67,9 +73,8 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
         queue.succeeded(key)
       } catch {
         if !(error is CancellationError) {
-          let isConflict = (error as? StatusError)?.code == 409
           log.log(
-            level: isConflict ? .debug : .warning, "reconciling failed; will be tried again",
+            level: Self.isRace(error) ? .debug : .warning, "reconciling failed; will be tried again",
             metadata: ["controller": "\(name)", "key": "\(key)", "error": "\(error)"])
           queue.retry(key)
         }
