@@ -25,13 +25,15 @@ struct DependentSearch: Sendable {
         found += try await list(type)
       }
     }
+    // An aggregated server counts its own revisions. A kind that it has never let us list is not collected either.
+    for cache in kinds.ofAggregatedServers where cache.isSynced { found += try await list(cache.type) }
     return found
   }
 
   /// The dependents among the kinds whose caches aren't filled yet.
   func uncached() async throws -> [Dependent] {
     var found: [Dependent] = []
-    for cache in kinds.informers where !cache.isSynced { found += try await list(cache.type) }
+    for cache in kinds.stored where !cache.isSynced { found += try await list(cache.type) }
     return found
   }
 

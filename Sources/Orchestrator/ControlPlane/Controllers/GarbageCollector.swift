@@ -28,10 +28,13 @@ struct GarbageCollector: Sendable {
   static let byOwner = "owner"
   /// kube-apiserver and earlier releases lack some of our kinds. This often the collector looks whether they have come.
   private static let discoveryInterval = Duration.seconds(60)
+  /// A kind that can't be listed delays the collection of all others for this long.
+  private static let cacheTimeout: Duration = .seconds(30)
   private let client: APIClient
-  private let kinds: WatchedKinds
+  let kinds: WatchedKinds
   private let reconciler: Reconciler<Reference>
   private let unseenOwners: Reconciler<Reference>
+  private let aggregation: Reconciler<String>
 
   init(_ context: ControllerContext) {
     // What has dependents or is one; each kind that the API server stores, Events apart.
@@ -101,6 +104,11 @@ struct GarbageCollector: Sendable {
       }
     }
     informers.forEach(watch)
+    @Sendable func makeInformer(_ type: ResourceType) -> Informer {
+      let informer: Informer = Informer(type, client: context.ownClient, log: context.log)
+      watch(informer)
+      return informer
+    }
     definitions.addHandler { change in
       if case .deleted(let definition) = change {
         // Its objects went first, but their informer ends here and may not have heard of it.
@@ -108,12 +116,9 @@ struct GarbageCollector: Sendable {
         let left = kinds.informers.first { $0.type == type }?.list() ?? []
         for object in left { enqueueDependents(of: AnyObjectView(object), type) }
       }
-      kinds.follow(change) { type in
-        let informer = Informer(type, client: context.client, log: context.log)
-        watch(informer)
-        return informer
-      }
+      kinds.follow(change, makeInformer)
     }
+    aggregation = kinds.followAggregatedServers(every: Self.discoveryInterval, context, makeInformer)
     let events = EventRecorder(
       client: context.client, component: "garbage-collector-controller", log: context.log)
     let lookups: WorkQueue<Reference> = WorkQueue()
@@ -138,6 +143,7 @@ struct GarbageCollector: Sendable {
 
   func runInformers() async {
     await withTaskGroup(of: Void.self) { group in
+      group.addTask { await aggregation.run() }
       await group.startGradually(ownInformers) { [client] informer, answered in
         while await !client.serves(informer.type) {
           answered()
@@ -151,8 +157,15 @@ struct GarbageCollector: Sendable {
 
   func run() async {
     // Custom kinds may go at any moment, and are judged by the API server's own word until they are known.
-    for informer in kinds.builtIn where !informer.isSynced {
-      if await client.serves(informer.type) { await informer.waitUntilSynced() }
+    await withTaskGroup(of: Void.self) { group in
+      group.addTask {
+        for informer in kinds.builtIn where !informer.isSynced {
+          if await client.serves(informer.type) { await informer.waitUntilSynced() }
+        }
+      }
+      group.addTask { try? await Task.pause(for: Self.cacheTimeout) }
+      await group.next()
+      group.cancelAll()
     }
     async let lookups: Void = unseenOwners.run()
     await reconciler.run()
@@ -181,9 +194,14 @@ struct GarbageCollector: Sendable {
     if view.isBeingDeleted {
       let search = DependentSearch(owner: view, kinds: kinds, context: context)
       if view.finalizers.contains("orphan") {
+        var failure: (any Error)?
         for (type, dependent) in try await search.all() {
-          try await release(dependent, type, from: [view.uid], context)
+          let writes: DependentWrites = DependentWrites(dependent: dependent, type: type, client: context.client)
+          do { try await writes.release(from: [view.uid]) } catch let error as StatusError where error.code < 500 {
+            failure = error
+          }
         }
+        if let failure { throw failure }
         try await context.remove(finalizer: "orphan", from: view, item.type)
       } else if view.finalizers.contains("foregroundDeletion") {
         guard try await search.uncached().isEmpty else { return queue.add(item, after: .seconds(1)) }
@@ -199,7 +217,7 @@ struct GarbageCollector: Sendable {
     for owner in owners {
       let state = try await state(of: owner, of: view, informers, departed, context)
       // Looking elsewhere walks all namespaces, which an owner whose deletion was seen doesn't need.
-      if state == .gone, departed.resourceType(of: owner.uid) == nil,
+      if state == .gone || state == .unknown && view.namespace.isEmpty, departed.resourceType(of: owner.uid) == nil,
         isElsewhere(owner, than: view, informers, context)
       {
         events.record(
@@ -209,27 +227,21 @@ struct GarbageCollector: Sendable {
       }
       states.append((owner, state))
     }
-    let namespace = item.type.isNamespaced ? item.key.namespace : nil
-    if states.contains(where: { $0.state == .exists }) {
-      // It lives on for that owner's sake; the others needn't wait for it.
-      let ending = states.filter { $0.state != .exists }
-      guard !ending.isEmpty else { return }
-      try await release(view, item.type, from: Set(ending.map(\.owner.uid)), context)
-      return
-    }
+    let writes: DependentWrites = DependentWrites(dependent: view, type: item.type, client: context.client)
+    // The owner's kind or version may be defined later.
+    if states.contains(where: { $0.state == .unserved }) { queue.add(item, after: discoveryInterval) }
+    let ending: [String] = states.filter { $0.state == .gone || $0.state == .waitsForDependents }.map(\.owner.uid)
+    if ending.isEmpty { return }
+    // The object lives on for another owner's sake, so the ending owners needn't wait for it.
+    if ending.count < states.count { return try await writes.release(from: Set(ending)) }
     let isAwaited = states.contains { $0.state == .waitsForDependents }
     let awaited = isAwaited ? dependents(of: view, informers) : []
-    do {
-      var version = view.resourceVersion
-      if awaited.contains(where: waitsForDependents) {
-        // Owners in a circle: each would wait for the next one for ever. The circle is opened here.
-        version = try await unblockOwners(of: view, item.type, context)
-      }
-      // Only as it was judged: it may have found another owner meanwhile.
-      try await context.client.delete(
-        item.type, namespace: namespace, name: item.key.name, uid: view.uid,
-        resourceVersion: version, propagation: awaited.isEmpty ? "Background" : "Foreground")
-    } catch let error as StatusError where error.code == 404 {}
+    if awaited.contains(where: waitsForDependents) {
+      // Owners in a circle: each would wait for the next one for ever. The circle is opened here.
+      try await writes.unblockOwners()?.delete(isAwaited: true)
+    } else {
+      try await writes.delete(isAwaited: !awaited.isEmpty)
+    }
   }
 
   /// The informer of an owner's kind.
@@ -269,7 +281,13 @@ struct GarbageCollector: Sendable {
     return CustomResourceDefinitionView(definition ?? .null).versions.contains { $0["name"].string == named.version }
   }
 
-  private enum OwnerState { case exists, waitsForDependents, gone }
+  private enum OwnerState {
+    case exists, waitsForDependents, gone
+    /// The reference can never be looked up.
+    case unknown
+    /// The API server doesn't serve the reference's kind or version.
+    case unserved
+  }
 
   private static func state(
     of owner: OwnerReference, of dependent: AnyObjectView, _ informers: [Informer],
@@ -277,16 +295,20 @@ struct GarbageCollector: Sendable {
   ) async throws -> OwnerState {
     let informer = cache(of: owner, informers)
     // A kind that was never known can't be judged.
-    guard let type = informer?.type ?? departed.resourceType(of: owner.uid) else { return .exists }
+    guard let type = informer?.type ?? departed.resourceType(of: owner.uid) else { return .unserved }
     let namespace = type.isNamespaced ? dependent.namespace : ""
     // References without a uid, or from outside all namespaces into one, name nothing that could be looked up.
-    if owner.uid.isEmpty || type.isNamespaced && namespace.isEmpty { return .exists }
+    if owner.uid.isEmpty || type.isNamespaced && namespace.isEmpty { return .unknown }
     // The same goes for a name such as `..`. The path is escaped, so it also tells Unicode's equivalent names apart.
-    guard let path: String = try? type.url(namespace: namespace, name: owner.name).target() else { return .exists }
+    guard let path: String = try? type.url(namespace: namespace, name: owner.name).target() else { return .unknown }
     let identity: [String] = [path, owner.uid]
     var found = informer?.get(namespace: namespace, name: owner.name)
-    if found.map({ AnyObjectView($0).uid != owner.uid }) ?? true {
-      guard departed.resourceType(of: owner.uid) == type || hasVersion(of: owner, type, context) else { return .exists }
+    let isCached: Bool = found.map(AnyObjectView.init)?.uid == owner.uid
+    // A user may have turned the owner's foreground deletion into an orphaning one since the cache saw it.
+    if !isCached || waitsForDependents(AnyObjectView(found ?? .null)) {
+      guard isCached || departed.resourceType(of: owner.uid) == type || hasVersion(of: owner, type, context) else {
+        return .unserved
+      }
       if departed.isAbsent(identity) { return .gone }
       do {
         found = try await context.client.get(
@@ -349,47 +371,5 @@ struct GarbageCollector: Sendable {
       }
     }
     return isFree
-  }
-
-  /// Lets an object's owners go before it, if it is still as it was judged.
-  ///
-  /// - Returns: its version after that.
-  private static func unblockOwners(
-    of view: AnyObjectView, _ type: ResourceType, _ context: ControllerContext
-  ) async throws -> String {
-    let references = view.object["metadata"]["ownerReferences"].elements.map { reference in
-      var reference = reference
-      if reference["blockOwnerDeletion"] == true { reference["blockOwnerDeletion"] = false }
-      return reference
-    }
-    return AnyObjectView(try await replaceOwners(of: view, type, by: references, context))
-      .resourceVersion
-  }
-
-  /// Takes owners' references out of an object, if it is still as it was judged.
-  private static func release(
-    _ view: AnyObjectView, _ type: ResourceType, from owners: Set<String>, _ context: ControllerContext
-  ) async throws {
-    let left = view.object["metadata"]["ownerReferences"].elements.filter {
-      !owners.contains($0["uid"].string ?? "")
-    }
-    do {
-      try await replaceOwners(of: view, type, by: left, context)
-    } catch let error as StatusError where error.code == 404 {}
-  }
-
-  @discardableResult
-  private static func replaceOwners(
-    of view: AnyObjectView, _ type: ResourceType, by references: [Value],
-    _ context: ControllerContext
-  ) async throws -> Value {
-    try await context.client.patch(
-      type, namespace: type.isNamespaced ? view.namespace : nil, name: view.name, .merge,
-      [
-        "metadata": [
-          "uid": Value(view.uid), "resourceVersion": Value(view.resourceVersion),
-          "ownerReferences": .array(references),
-        ]
-      ])
   }
 }

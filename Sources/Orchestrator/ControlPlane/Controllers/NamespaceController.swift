@@ -12,6 +12,8 @@ import Synchronization
 final class NamespaceController: Sendable {
   /// Before the first sweep, so that every API server refuses new objects by then; and between sweeps.
   private static let pause: Duration = .seconds(1)
+  /// The pause while an aggregated API server is down. Each of these sweeps lists all kinds.
+  private static let discoveryPause: Duration = .seconds(5)
   private static let workers: Int = 4
 
   private let context: ControllerContext
@@ -47,12 +49,17 @@ final class NamespaceController: Sendable {
     }
     var remains = try await sweep.run(Array(left ?? []))
     // Only a sweep of all kinds shows that the namespace is empty.
-    if remains.types.isEmpty { remains = try await sweep.run(Self.namespacedTypes + customTypes()) }
+    if remains.types.isEmpty || NamespaceRemains.awaitsDiscovery(namespace) {
+      let aggregated: AggregatedKinds = try await AggregatedKinds(verbs: ["list", "delete"], client)
+      remains = try await sweep.run(Self.namespacedTypes + customTypes() + aggregated.types.filter(\.isNamespaced))
+      remains.undiscovered = aggregated.failures
+    }
     if !remains.types.isEmpty { awaited.withLock { $0[key] = remains.types } }
     if remains.tell(in: &namespace, now: .now) {
       namespace = try await client.update(.namespaces, namespace, subresource: "status")
     }
     if let refusal = remains.refusal { throw refusal }
+    guard remains.undiscovered.isEmpty else { return queue.add(key, after: Self.discoveryPause) }
     guard remains.types.isEmpty else { return queue.add(key, after: Self.pause) }
     let finalizers = namespace["spec"]["finalizers"].strings
     namespace["spec"]["finalizers"] = Value(finalizers.filter { $0 != "kubernetes" })

@@ -12,7 +12,17 @@ struct NamespaceRemains {
   private var refusals: [String: StatusError] = [:]
   /// The types that have objects left, or that the API server refused to list.
   private(set) var types: Set<ResourceType> = []
+  /// The aggregated APIs that didn't say which kinds they have. They may store objects of the namespace.
+  var undiscovered: [GroupVersion: StatusError] = [:]
   var refusal: StatusError? { refusals.min { $0.key < $1.key }?.value }
+
+  private static let discoveryFailure: String = "NamespaceDeletionDiscoveryFailure"
+
+  static func awaitsDiscovery(_ namespace: Value) -> Bool {
+    namespace["status"]["conditions"].elements.contains {
+      $0["type"].string == discoveryFailure && $0["status"] == "True"
+    }
+  }
 
   /// Notes that something of a type could not be deleted.
   mutating func add(_ refusal: StatusError, of type: ResourceType) {
@@ -29,20 +39,28 @@ struct NamespaceRemains {
     }
   }
 
-  /// Sets the namespace's conditions. One in which nothing was left from the beginning needs none.
+  /// Sets the namespace's conditions. A namespace that is about to disappear needs none.
   ///
   /// - Returns: whether they say something new.
   func tell(in namespace: inout Value, now: Timestamp) -> Bool {
-    if resources.isEmpty, refusals.isEmpty, namespace["status"]["conditions"].isEmpty { return false }
+    let isHeld: Bool =
+      !resources.isEmpty || !refusals.isEmpty || !undiscovered.isEmpty || !namespace["metadata"]["finalizers"].isEmpty
+      || namespace["spec"]["finalizers"].strings.contains { $0 != "kubernetes" }
+    if !isHeld, namespace["status"]["conditions"].isEmpty { return false }
     var isNew = false
     func set(_ type: String, _ isTrue: Bool, _ reason: String, _ message: String) {
       let isChanged = namespace.setCondition(
         type, status: isTrue ? "True" : "False", reason: reason, message: message, now: now)
       isNew = isNew || isChanged
     }
-    set(
-      "NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
-      "All resources successfully discovered")
+    if undiscovered.isEmpty {
+      set(Self.discoveryFailure, false, "ResourcesDiscovered", "All resources successfully discovered")
+    } else {
+      let texts: [String] = undiscovered.map { "\($0.key.group)/\($0.key.version): \($0.value.message)" }.sorted()
+      set(
+        Self.discoveryFailure, true, "DiscoveryFailed",
+        "Discovery failed for some groups, \(texts.count) failing: \(texts.joined(separator: ", "))")
+    }
     set(
       "NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
       "All legacy kube types successfully parsed")

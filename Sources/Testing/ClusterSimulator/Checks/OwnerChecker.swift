@@ -19,6 +19,8 @@ struct OwnerChecker {
       let isOwned: Bool = object.ownerReferences.contains { state.find(uid: $0.uid)?.isBeingDeleted == false }
       story.check(!isOwned, .owners, object, "was collected while its owner lives")
       story.check(!OddOwners.mustStay(object), .owners, object, "was collected, and its owner can't be looked up")
+      let isOverruled: Bool = AnyObjectView(write.old).finalizers.contains("orphan") && write.isRemoval
+      story.check(!isOverruled, .owners, object, "was collected without orphaning its dependents")
     }
     let orphans: Bool = object.finalizers.contains("orphan") && isNamespaceAlive && write.program == .controllers
     guard write.isRemoval, write.kind == "Namespace" || orphans else { return }
@@ -27,7 +29,9 @@ struct OwnerChecker {
         story.check(other.namespace != object.name, .owners, other, "has outlived its namespace")
       } else if other.controllerUID == object.uid {
         let adoption: Write? = state.history(of: other.uid).first { $0.object.controllerUID == object.uid }
-        let order: Write? = state.history(of: object.uid).first { $0.object.finalizers.contains("orphan") }
+        let order: Write? = state.history(of: object.uid).first {
+          $0.object.isBeingDeleted && $0.object.finalizers.contains("orphan")
+        }
         story.check(adoption?.revision ?? 0 > order?.revision ?? 0, .owners, other, "was not orphaned")
       }
     }

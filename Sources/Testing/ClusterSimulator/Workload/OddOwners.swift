@@ -15,6 +15,7 @@ enum OddOwners {
 
 extension User {
   /// A ConfigMap names an oddly named Role that may be deleted right after, or an owner that can't be looked up.
+  /// Some of these ConfigMaps protect a dependent of their own with the finalizer `orphan`.
   func nameOddOwner() async throws {
     let role: Value = ["metadata": ["name": pick("read only", "?watch=true", "a", "a?b", "a#b", "\u{E9}", "e\u{301}")]]
     _ = try? await client.create(OddOwners.roles, namespace: namespace, role)
@@ -32,7 +33,15 @@ extension User {
     }
     dependent["metadata"]["name"] = Value("odd-\(world.uptime.clockText)")
     dependent["metadata"]["ownerReferences"] = [reference]
-    try await client.create(.configMaps, namespace: namespace, dependent)
+    let protects: Bool = oneIn(3)
+    if protects { dependent["metadata"]["finalizers"] = ["orphan"] }
+    let created: Value = try await client.create(.configMaps, namespace: namespace, dependent)
+    if protects {
+      var protected: Value = Manifest.object("odd")
+      protected["metadata"]["name"] = Value("below-\(AnyObjectView(created).name)")
+      protected["metadata"]["ownerReferences"] = [OwnerReference(controller: created).value]
+      try await client.create(.configMaps, namespace: namespace, protected)
+    }
     try await toggle(OddOwners.roles, role)
   }
 }
