@@ -246,6 +246,15 @@ def check_metrics_port(admin):
     until("metrics", lambda: Client(token=token, host="127.0.0.1", port=10257).status("/metrics") == 200)
 
 
+def check_quota_release(admin):
+    """kube-apiserver only adds to a quota's usage, so the controller must follow deletions."""
+    for _ in range(3):
+        admin.make(f"{CORE}/replicationcontrollers", "brief", spec={"replicas": 0, "template": {
+            "metadata": {"labels": {"app": "brief"}}, "spec": {"containers": [{"name": "c", "image": "none"}]}}})
+        admin.must("DELETE", f"{CORE}/replicationcontrollers/brief?propagationPolicy=Background")
+        until("the quota's release", lambda: "0" in admin.must("GET", f"{CORE}/resourcequotas/few")["status"]["used"].values())
+
+
 def our_parts(cluster):
     cluster.start_server(is_ours=False)
     check_roles(cluster)
@@ -256,6 +265,7 @@ def our_parts(cluster):
         lease = cluster.admin.must("GET", f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}")
         assert f"_{cluster.processes[name].pid}_" in lease["spec"]["holderIdentity"], lease
     check_metrics_port(cluster.admin)
+    check_quota_release(cluster.admin)
     check_allocation(cluster)
     remove_workloads(cluster)
     check_autoscalers(cluster)

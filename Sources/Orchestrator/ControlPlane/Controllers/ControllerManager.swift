@@ -106,6 +106,8 @@ public struct ControllerManager: Sendable {
     controllers.append(("generic-garbage-collector", garbage.run))
     let devices: DeviceCaches = DeviceCaches(garbage)
     quotas.follow(claims: devices.claims, classes: garbage.informer(.deviceClasses), context)
+    // Only kube-apiserver requires the accounts. Martlet's own server releases quota with each write.
+    if accounts != nil { quotas.followReleases(in: garbage.kinds.builtIn, context) }
     controllers.append(("resource-claim-controller", PodClaimController(context, devices).run))
     controllers.append(("resource-claim-controller", ClaimReleaseController(context, devices).run))
     controllers.append(("device-taint-eviction-controller", DeviceTaintController(context, devices).run))
@@ -133,7 +135,7 @@ public struct ControllerManager: Sendable {
       group.cancelAll()
     }
     if !secrets.isSynced, !Task.isCancelled {
-      context.log.error("Secrets can't be listed: garbage collection and token Secrets are paused")
+      context.log.error("Secrets can't be listed: they are not garbage-collected, and token Secrets are not filled")
     }
   }
 }

@@ -14,6 +14,7 @@ struct ResourceQuotaController: Sendable {
   private static let period = Duration.seconds(300)
   /// When a new count is checked: an API server may have written before it had heard of the quota.
   private static let firstCheck = Duration.seconds(10)
+  private static let byCountedKind: String = "counted kind"
 
   private let reconciler: Reconciler<ObjectKey>
   let queue: WorkQueue<ObjectKey> = WorkQueue()
@@ -25,7 +26,11 @@ struct ResourceQuotaController: Sendable {
     }
     context.informer(.resourceQuotas).addHandler { change in
       // Its status changes with every pod that comes and goes.
-      if case .updated(let old, let new) = change, old["spec"] == new["spec"] { return }
+      if case .updated(let old, let new) = change, old["spec"] == new["spec"],
+        old["metadata"]["annotations"] == new["metadata"]["annotations"]
+      {
+        return
+      }
       queue.add(ObjectKey(change.object))
     }
   }
@@ -47,6 +52,28 @@ struct ResourceQuotaController: Sendable {
     }
   }
 
+  /// Counts again when an object is deleted or uses less. kube-apiserver only ever adds to a quota's usage.
+  func followReleases(in informers: [Informer], _ context: ControllerContext) {
+    let quotas: Informer = context.informer(.resourceQuotas)
+    quotas.addIndex(Self.byCountedKind) { object in
+      QuotaView(object).resources.map { "\(QuotaView(object).namespace)/\($0)" }
+    }
+    for informer in informers where informer.type.isNamespaced {
+      let resource: GroupResource = GroupResource(group: informer.type.kind.group, resource: informer.type.plural)
+      informer.addHandler { [queue] change in
+        if case .added = change { return }
+        for quota in quotas.list(index: Self.byCountedKind, "\(AnyObjectView(change.object).namespace)/\(resource)") {
+          if case .updated(let old, let new) = change,
+            QuotaView(quota).usage(of: [old], resource) == QuotaView(quota).usage(of: [new], resource)
+          {
+            continue
+          }
+          queue.add(ObjectKey(quota), after: .milliseconds(100))
+        }
+      }
+    }
+  }
+
   func run() async { await reconciler.run() }
 
   private static func reconcile(
@@ -57,12 +84,11 @@ struct ResourceQuotaController: Sendable {
       // Kubernetes' role for this controller may list quotas, but not get one.
       let found = try await context.client.list(
         .resourceQuotas, namespace: key.namespace, fieldSelector: FieldSelector.text(name: key.name))
-      guard var quota = found["items"].elements.first else { return }
-      let used = try await usage(QuotaView(quota), context)
+      guard let quota: Value = found["items"].elements.first else { return }
+      let counted: QuotaView = try await count(QuotaView(quota), context)
       let isNew = quota["status"]["hard"] != quota["spec"]["hard"]
-      if isNew || QuotaView(quota).used != used {
-        quota = QuotaView(quota).counted(used)
-        try await context.client.update(.resourceQuotas, quota, subresource: "status")
+      if isNew || QuotaView(quota).used != counted.used || !counted.stuckPods.isSubset(of: QuotaView(quota).stuckPods) {
+        try await context.client.update(.resourceQuotas, counted.object, subresource: "status")
       }
       // Where an API server has counted first, others may still write without knowing of the quota.
       let age = quota["metadata"]["creationTimestamp"].timestamp.map { Timestamp.now.since($0) } ?? period
@@ -71,13 +97,13 @@ struct ResourceQuotaController: Sendable {
     } catch let error as StatusError where error.code == 404 {}
   }
 
-  /// What the objects of a quota's namespace use of what it is to bound.
-  private static func usage(_ quota: QuotaView, _ context: ControllerContext) async throws -> ResourceAmounts {
+  /// The quota with what the objects of its namespace use now.
+  private static func count(_ quota: QuotaView, _ context: ControllerContext) async throws -> QuotaView {
     let isExtended: Bool = quota.boundsExtendedResources(in: context.client.servedVersion.current)
     var objects: [GroupResource: [Value]] = [:]
     for resource in quota.resources.union(isExtended ? [QuotaResources.deviceClaims] : []) {
       objects[resource] = []
-      if let type = type(of: resource, context) {
+      if let type = try await type(of: resource, context) {
         objects[resource] = try await context.client.list(type, namespace: quota.namespace)["items"].elements
       }
     }
@@ -87,18 +113,25 @@ struct ResourceQuotaController: Sendable {
       let classes: [Value] = try await context.client.list(.deviceClasses)["items"].elements
       extended = ExtendedResourceQuota(classes: classes, claims: claims) { pods[$0]?.first }
     }
+    let updated: QuotaView = quota.recordingStuckPods(among: objects[QuotaResources.pods] ?? [], now: .now)
     var used = ResourceAmounts()
-    for (resource, objects) in objects { used.add(quota.usage(of: objects, resource, extended: extended)) }
-    return used
+    for (resource, objects) in objects { used.add(updated.usage(of: objects, resource, extended: extended)) }
+    return QuotaView(updated.counted(used))
   }
 
-  /// The kind, built in or custom, whose objects live in namespaces; nil where there is none.
-  private static func type(of resource: GroupResource, _ context: ControllerContext) -> ResourceType? {
+  /// The built-in, custom or aggregated kind, if it exists and its objects live in namespaces.
+  private static func type(of resource: GroupResource, _ context: ControllerContext) async throws -> ResourceType? {
     guard QuotaUsage.isCounted(resource) else { return nil }
     let own = Scheme.builtIn.resources.first { $0.groupResource == resource && $0.isStored && $0.isNamespaced }
     if let own { return ResourceType(own.kind, plural: own.plural, isNamespaced: true) }
-    return context.informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init).first {
+    let custom = context.informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init).first {
       $0.group == resource.group && $0.plural == resource.resource && $0.isNamespaced
-    }.map { ResourceType($0) }
+    }
+    if let custom { return ResourceType(custom) }
+    let aggregated: AggregatedKinds = try await AggregatedKinds(verbs: ["list"], context.client)
+    if let failure = aggregated.failures.first(where: { $0.key.group == resource.group }) { throw failure.value }
+    return aggregated.types.first {
+      $0.kind.group == resource.group && $0.plural == resource.resource && $0.isNamespaced
+    }
   }
 }

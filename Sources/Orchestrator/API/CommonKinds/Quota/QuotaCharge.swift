@@ -66,6 +66,7 @@ public struct QuotaCharge: Sendable {
     var all = ResourceAmounts()
     if !new.isNull, quota.concerns(new, resource) { all.add(usage.after) }
     if !old.isNull, quota.concerns(old, resource) { all.subtract(usage.before) }
+    if AnyObjectView(old).isBeingDeleted { all = QuotaView.counted(all, of: old, stuckPods: quota.stuckPods) }
     let bounds = quota.wanted
     var difference = ResourceAmounts()
     for (name, amount) in all.amounts where !amount.isZero && bounds.find(name) != nil { difference[name] = amount }

@@ -33,8 +33,9 @@ public struct QuotaView: ObjectView {
     -> ResourceAmounts
   {
     var total = ResourceAmounts()
+    let stuck: Set<Substring> = stuckPods
     for object in objects where concerns(object, resource) {
-      total.add(QuotaUsage.of(object, resource, extended: extended))
+      total.add(Self.counted(QuotaUsage.of(object, resource, extended: extended), of: object, stuckPods: stuck))
     }
     var usage = ResourceAmounts()
     for (name, _) in wanted.amounts { usage[name] = total[name] }
