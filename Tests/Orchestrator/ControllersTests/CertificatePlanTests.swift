@@ -132,13 +132,28 @@ struct CertificatePlanTests {
       ]
     }
     let tokens = [
-      token("abcdef", ["usage-bootstrap-signing": "true"]), token("silent", [:]),
+      token("abcdef", ["usage-bootstrap-signing": "true", "expiration": ""]), token("silent", [:]),
       token("passed", ["usage-bootstrap-signing": "true", "expiration": "1970-01-01T00:00:01Z"]),
     ]
     let data = BootstrapSigner.signed(
       ["kubeconfig": "text", "jws-kubeconfig-former": "x"], by: tokens, now: Timestamp(secondsSinceEpoch: 2))
     let signature: Value = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..v28Ea_KqmHOtFWksJ_4tbV6AFRNzMkrRUG_jsuLJz-4"
     #expect(data == ["kubeconfig": "text", "jws-kubeconfig-abcdef": signature])
+  }
+
+  @Test("a request stays for a day while it waits for approval or a signer, and for an hour once it is settled")
+  func cleaning() {
+    let start = Timestamp(secondsSinceEpoch: 1_000)
+    let cases: [(condition: Value, certificate: Value, hours: Int?)] = [
+      (nil, nil, 25), ("Approved", nil, 25), ("Approved", "eA==", 2), ("Denied", nil, 2), ("Failed", nil, 2),
+      ("Reviewed", nil, nil),
+    ]
+    for (condition, certificate, hours) in cases {
+      var request: Value = ["metadata": ["creationTimestamp": Value(start)], "status": ["certificate": certificate]]
+      if !condition.isNull { request["status"]["conditions"] = [["type": condition, "lastUpdateTime": Value(start)]] }
+      let first = (0..<50).first { CertificateController.isOld(request, now: start.adding(.seconds($0 * 3_600))) }
+      #expect(first == hours, "\(condition)")
+    }
   }
 
   @Test("a request that isn't one is never approved")

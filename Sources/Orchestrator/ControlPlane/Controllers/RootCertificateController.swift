@@ -29,20 +29,14 @@ struct RootCertificateController: Sendable {
     else { return }
     let wanted: Value = ["ca.crt": Value(certificates)]
     let current = context.informer(.configMaps).get(namespace: key.name, name: name)
-    guard current?["data"] != wanted else { return }
-    let map: Value = [
-      "kind": "ConfigMap", "apiVersion": "v1",
-      "metadata": [
-        "name": Value(name), "namespace": Value(key.name),
-        "annotations": [
-          descriptionKey: Value(
-            "Contains a CA bundle that can be used to verify the kube-apiserver when using internal "
-              + "endpoints such as the internal service IP or kubernetes.default.svc. No other usage "
-              + "is guaranteed across distributions of Kubernetes clusters.")
-        ],
-      ],
-      "data": wanted,
-    ]
+    // Labels and annotations of others stay.
+    var map: Value = current ?? ["kind": "ConfigMap", "apiVersion": "v1", "metadata": ["name": Value(name)]]
+    guard map["data"] != wanted || map["metadata"]["annotations"][descriptionKey].isEmpty else { return }
+    map["data"] = wanted
+    map["metadata"]["annotations"][descriptionKey] = Value(
+      "Contains a CA bundle that can be used to verify the kube-apiserver when using internal "
+        + "endpoints such as the internal service IP or kubernetes.default.svc. No other usage "
+        + "is guaranteed across distributions of Kubernetes clusters.")
     do {
       if current == nil {
         try await context.client.create(.configMaps, namespace: key.name, map)

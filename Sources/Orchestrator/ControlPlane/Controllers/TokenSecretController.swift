@@ -5,7 +5,14 @@ import KubeClient
 /// is good for as long as both are there. A Secret whose account is gone goes, too.
 /// Source: Kubernetes, "Managing Service Accounts", "Manual Secret management for ServiceAccounts".
 struct TokenSecretController: Sendable {
+  /// An entry in a ServiceAccount's `secrets`.
+  private struct Reference: Hashable, Sendable {
+    let account: ObjectKey
+    let secret: String
+  }
+
   private let reconciler: Reconciler<ObjectKey>
+  private let deletions: Reconciler<Reference>
 
   private static let secretType: Value = "kubernetes.io/service-account-token"
   private static let accountKey = "kubernetes.io/service-account.name"
@@ -19,8 +26,15 @@ struct TokenSecretController: Sendable {
     reconciler = Reconciler(
       name: "serviceaccount-token", queue: queue, workers: 1, log: context.log
     ) { try await Self.reconcile($0, context) }
-    context.informer(.secrets).addHandler { change in
-      if change.object["type"] == Self.secretType { queue.add(ObjectKey(change.object)) }
+    deletions = Reconciler(name: "serviceaccount-token-references", workers: 1, log: context.log) {
+      try await Self.remove($0, context)
+    }
+    context.informer(.secrets).addHandler { [deletions] change in
+      guard change.object["type"] == Self.secretType else { return }
+      guard case .deleted = change else { return queue.add(ObjectKey(change.object)) }
+      let secret: AnyObjectView = AnyObjectView(change.object)
+      let name: String = secret.annotations[Self.accountKey].string ?? ""
+      deletions.queue.add(Reference(account: ObjectKey(namespace: secret.namespace, name: name), secret: secret.name))
     }
     context.informer(.serviceAccounts).addHandler { change in
       guard case .deleted(let account) = change else { return }
@@ -32,11 +46,25 @@ struct TokenSecretController: Sendable {
     }
   }
 
-  func run() async { await reconciler.run() }
+  func run() async {
+    async let references: Void = deletions.run()
+    await reconciler.run()
+    await references
+  }
+
+  /// Removes a deleted token from its account's list, unless another Secret has taken the name.
+  private static func remove(_ reference: Reference, _ context: ControllerContext) async throws {
+    guard var account: Value = context.informer(.serviceAccounts).get(reference.account) else { return }
+    let kept: [Value] = account["secrets"].elements.filter { $0["name"].string != reference.secret }
+    guard kept != account["secrets"].elements,
+      try await context.client.find(.secrets, namespace: reference.account.namespace, name: reference.secret) == nil
+    else { return }
+    account["secrets"] = .array(kept)
+    try await context.client.update(.serviceAccounts, account)
+  }
 
   private static func reconcile(_ key: ObjectKey, _ context: ControllerContext) async throws {
-    guard let secret = context.informer(.secrets).get(key), secret["type"] == secretType, secret["immutable"] != true
-    else { return }
+    guard let secret = context.informer(.secrets).get(key), secret["type"] == secretType else { return }
     let view = AnyObjectView(secret)
     guard !view.isBeingDeleted, let name = view.annotations[accountKey].string else { return }
     do {
@@ -47,9 +75,10 @@ struct TokenSecretController: Sendable {
         try await context.client.delete(.secrets, unchanged: secret)
         return
       }
+      guard secret["immutable"] != true else { return }
       var filled = secret
       filled["metadata"]["annotations"][accountUIDKey] = Value(account)
-      filled["data"]["namespace"] = encoded(key.namespace)
+      if filled["data"]["namespace"].isEmpty { filled["data"]["namespace"] = encoded(key.namespace) }
       if let certificates = context.rootCertificates {
         filled["data"]["ca.crt"] = encoded(certificates)
       }

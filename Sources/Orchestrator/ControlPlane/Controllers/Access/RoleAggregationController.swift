@@ -17,7 +17,7 @@ struct RoleAggregationController: Sendable {
       var failure: (any Error)?
       for role in Self.changes(among: roles.list()) {
         // A failed update of one role must not block the other roles.
-        do { try await context.client.update(Self.type, role) } catch { failure = error }
+        do { try await Self.applyRules(of: AnyObjectView(role), context.client) } catch { failure = error }
       }
       if let failure { throw failure }
     }
@@ -25,6 +25,15 @@ struct RoleAggregationController: Sendable {
   }
 
   func run() async { await reconciler.run() }
+
+  /// GitOps tools ignore aggregated rules by the name of their field manager. The uid keeps a deleted role deleted.
+  private static func applyRules(of role: AnyObjectView, _ client: APIClient) async throws {
+    let rules: Value = [
+      "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "rules": role.object["rules"],
+      "metadata": ["name": Value(role.name), "uid": Value(role.uid), "resourceVersion": Value(role.resourceVersion)],
+    ]
+    try await client.apply(type, name: role.name, rules, manager: "clusterrole-aggregation-controller")
+  }
 
   /// The updated versions of the roles whose rules are out of date. Rules are ordered by selector, then by the name of
   /// their source role, without duplicates.

@@ -23,7 +23,10 @@ struct BootstrapToken {
   }
 
   /// The expiration time; nil if the token never expires. A token with an unparsable time counts as expired.
-  var end: Timestamp? { text("expiration").map { (try? Timestamp($0)) ?? Timestamp(secondsSinceEpoch: 0) } }
+  var end: Timestamp? {
+    guard let expiration: String = text("expiration"), !expiration.isEmpty else { return nil }
+    return (try? Timestamp(expiration)) ?? Timestamp(secondsSinceEpoch: 0)
+  }
 
   /// A JSON Web Signature of a text, without the text itself; nil where the token is not for signing.
   func signature(of content: String, now: Timestamp) -> (id: String, text: String)? {

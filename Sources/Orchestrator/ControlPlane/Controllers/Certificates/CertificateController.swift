@@ -14,7 +14,8 @@ struct CertificateController: Sendable {
     static let validity: TimeInterval = 365 * 86_400
     /// How often old requests are looked for.
     static let cleaning: Duration = .seconds(60)
-    /// How long requests stay that are done, and those that nobody judges. Source: Kubernetes' csrcleaner.
+    /// How long requests stay that are done, and those that wait for approval or a signer.
+    /// Source: Kubernetes' csrcleaner.
     static let doneSeconds: Int64 = 3_600
     static let pendingSeconds: Int64 = 24 * 3_600
   }
@@ -113,9 +114,8 @@ struct CertificateController: Sendable {
   private func clean() async {
     let now = Timestamp.now
     for request in context.informer(.certificateSigningRequests).list() where Self.isOld(request, now: now) {
-      let view = AnyObjectView(request)
       do {
-        try await context.client.delete(.certificateSigningRequests, name: view.name, uid: view.uid)
+        try await context.client.delete(.certificateSigningRequests, unchanged: request)
       } catch {
         context.log.debug("cannot delete an old certificate signing request yet", metadata: ["error": "\(error)"])
       }
@@ -125,9 +125,18 @@ struct CertificateController: Sendable {
   static func isOld(_ request: Value, now: Timestamp) -> Bool {
     guard let created = request["metadata"]["creationTimestamp"].timestamp else { return false }
     let conditions = request["status"]["conditions"].elements
-    let isJudged = !conditions.isEmpty || !request["status"]["certificate"].isEmpty
-    guard isJudged else { return now.since(created) > .seconds(Limits.pendingSeconds) }
-    let judged = conditions.compactMap { $0["lastUpdateTime"].timestamp }.max()
-    return now.since(judged ?? created) > .seconds(Limits.doneSeconds)
+    if conditions.isEmpty { return now.since(created) > .seconds(Limits.pendingSeconds) }
+    let issued: [UInt8] = request["status"]["certificate"].string.flatMap { Base64.decode($0) } ?? []
+    return conditions.contains { condition in
+      let age: Duration = now.since(condition["lastUpdateTime"].timestamp ?? created)
+      switch condition["type"].string {
+      case "Denied", "Failed": return age > .seconds(Limits.doneSeconds)
+      case "Approved" where issued.isEmpty: return age > .seconds(Limits.pendingSeconds)
+      case "Approved":
+        let certificate: Certificate? = try? Certificate(pemEncoded: String(decoding: issued, as: UTF8.self))
+        return age > .seconds(Limits.doneSeconds) || certificate.map { $0.notValidAfter < now.date } == true
+      default: return false
+      }
+    }
   }
 }

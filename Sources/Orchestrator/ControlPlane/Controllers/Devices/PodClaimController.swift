@@ -24,7 +24,8 @@ struct PodClaimController: Sendable {
     let pods: Informer = context.informer(.pods)
     pods.addIndex(Self.bySource) { object in
       let pod: PodView = PodView(object)
-      return pod.resourceClaims.compactMap { $0.claimName ?? $0.templateName }.map { "\(pod.namespace)/\($0)" }
+      return pod.resourceClaims.flatMap { [$0.claimName, $0.templateName].compactMap(\.self) }
+        .map { "\(pod.namespace)/\($0)" }
     }
     pods.addHandler { [queue] in if $0.object["spec"].has("resourceClaims") { queue.add(ObjectKey($0.object)) } }
     for informer in [caches.claims, caches.templates] {
@@ -42,10 +43,16 @@ struct PodClaimController: Sendable {
   private func reconcile(_ key: ObjectKey) async throws {
     guard let pod: PodView = context.informer(.pods).get(key).map(PodView.init), !pod.isBeingDeleted, !pod.isFinished
     else { return }
-    var statuses: [Value] = []
-    for entry in pod.resourceClaims where entry.isPending {
+    let recorded: [Value] = pod.object["status"]["resourceClaimStatuses"].elements
+    var statuses: [Value] = recorded
+    for entry in pod.resourceClaims where try await needsClaim(entry, of: pod) {
       do {
-        statuses.append(["name": Value(entry.name), "resourceClaimName": Value(try await create(entry, for: pod))])
+        let made: Value = ["name": Value(entry.name), "resourceClaimName": Value(try await create(entry, for: pod))]
+        if let index: Int = statuses.firstIndex(where: { $0["name"] == made["name"] }) {
+          statuses[index] = made
+        } else {
+          statuses.append(made)
+        }
       } catch {
         if (error as? StatusError)?.isTerminating == true { return }
         events.record(
@@ -54,16 +61,29 @@ struct PodClaimController: Sendable {
         throw error
       }
     }
-    if !statuses.isEmpty {
+    if statuses != recorded {
       // The patch carries the resourceVersion, because another controller may have recorded other claims meanwhile.
       let patch: Value = [
         "metadata": ["resourceVersion": Value(pod.resourceVersion)],
-        "status": ["resourceClaimStatuses": .array(pod.object["status"]["resourceClaimStatuses"].elements + statuses)],
+        "status": ["resourceClaimStatuses": .array(statuses)],
       ]
       try await context.client.patch(
         .pods, namespace: pod.namespace, name: pod.name, .merge, patch, subresource: "status")
     }
     for entry in pod.resourceClaims where !pod.nodeName.isEmpty { try await reserve(entry, for: pod) }
+  }
+
+  /// Whether the entry's claim has yet to be made from its template, or has been deleted since.
+  private func needsClaim(_ entry: PodResourceClaim, of pod: PodView) async throws -> Bool {
+    guard entry.templateName != nil, let name: String = entry.claimName else { return entry.isPending }
+    func isOwn(_ claim: Value?) -> Bool { claim.map(ResourceClaimView.init)?.controllerUID == pod.uid }
+    if isOwn(claims.get(namespace: pod.namespace, name: name)) { return false }
+    guard isOwn(try await context.client.find(.resourceClaims, namespace: pod.namespace, name: name)) else {
+      // The claim may be gone because the pod has ended.
+      return try await context.isCurrent(pod, .pods)
+    }
+    Recheck.request()
+    return false
   }
 
   /// The name follows from the pod's uid, so a repeated request can't make a second claim.
