@@ -1,4 +1,4 @@
-import Devices
+import HostEnvironment
 import KubeAPI
 import Synchronization
 
@@ -13,8 +13,11 @@ import Synchronization
 /// for this node and that have begun, or were taken a moment ago, which the API doesn't tell yet. What has ended there
 /// doesn't count any more: whoever saw that end first, the scheduler for one, is not contradicted here. A pod that
 /// isn't taken has failed for good, for the reasons that Kubernetes gives.
+///
+/// Workers ask in any order, so room is first set aside for the older pods that have not asked yet. A critical pod that
+/// lacks room is promised it at once, and waits until the victims of ``CriticalPreemption`` have ended.
 final class PodAdmission: Sendable {
-  struct Rejection: Sendable, Equatable {
+  struct Rejection: Error, Equatable {
     var reason: String
     var message: String
 
@@ -29,55 +32,162 @@ final class PodAdmission: Sendable {
     }
   }
 
+  /// The pod fits once preempted pods have ended, so its worker must ask again.
+  struct WaitsForVictims: Error {}
+
+  /// What this run of the agent has decided, by pod UID. Entries go when their pods end.
+  private struct Ledger {
+    /// What pods were promised. The API may not show it yet.
+    var admitted: [String: PodAllocation] = [:]
+    /// Pods that did not fit, and no longer come before younger ones.
+    var passedOver: Set<String> = []
+    /// Until when the end of each preempted pod is awaited.
+    var preempted: [String: MonotonicTime] = [:]
+  }
+
+  /// How long a preempted pod is awaited beyond its grace period. A stuck pod must not keep a critical one out.
+  private static let victimTimeout: Duration = .seconds(15)
+
   private let sysctls: SysctlAllowlist
   private let node: (@Sendable (_ resourceVersion: String) async throws -> Value)?
   private let pods: @Sendable () -> [Value]
   private let pressure: PressureState?
-  /// What pods were promised in this run of the agent, by uid. The API may not tell it yet.
-  private let admitted = Mutex<[String: PodAllocation]>([:])
+  private let preempt: @Sendable (PodView) -> Void
+  private let staticPodStarts: @Sendable (PodView) -> Void
+  private let ledger: Mutex<Ledger> = Mutex(Ledger())
 
   /// For static pods: they run without an API server, and come before all others.
-  init(sysctls: SysctlAllowlist) {
+  init(sysctls: SysctlAllowlist, staticPodStarts: @escaping @Sendable (PodView) -> Void = { _ in }) {
     self.sysctls = sysctls
+    self.staticPodStarts = staticPodStarts
     node = nil
     pods = { [] }
     pressure = nil
+    preempt = { _ in }
   }
 
   /// - Parameters:
   ///   - node: gives the node as the API has it, no older than a version.
   ///   - pods: gives the API's pods of this node, from a cache.
+  ///   - preempt: begins to stop a pod. It is called under a lock, and must not block.
   init(
     sysctls: SysctlAllowlist, node: @escaping @Sendable (_ resourceVersion: String) async throws -> Value,
-    pods: @escaping @Sendable () -> [Value], pressure: PressureState? = nil
+    pods: @escaping @Sendable () -> [Value], pressure: PressureState? = nil,
+    preempt: @escaping @Sendable (PodView) -> Void = { _ in }
   ) {
     self.pressure = pressure
     self.sysctls = sysctls
     self.node = node
     self.pods = pods
+    self.preempt = preempt
+    staticPodStarts = { _ in }
+  }
+
+  /// The admission of this node's static pods. A static pod starts at once, and room is made meanwhile if the API
+  /// server answers.
+  func forStaticPods() -> PodAdmission {
+    PodAdmission(sysctls: sysctls) { pod in
+      Task { if let node: Value = try? await self.node?("") { self.makeRoom(forStatic: pod, on: NodeView(node)) } }
+    }
   }
 
   var isForStaticPods: Bool { node == nil }
 
   /// Why the node doesn't take the pod; nil if it does.
   ///
-  /// - Throws: if the API can't be asked now.
+  /// - Throws: if the API can't be asked now, or ``WaitsForVictims``.
   func rejection(of pod: PodManifest) async throws -> Rejection? {
-    if let problem = forbiddenSysctl(of: pod) {
-      return Rejection(reason: "SysctlForbidden", message: problem)
+    let asking: PodView = PodView(pod.object)
+    var rejection: Rejection? = localRejection(of: asking)
+    if rejection == nil, let node {
+      // What was true of the node when the pod was bound to it counts, at least.
+      rejection = try judge(asking, on: NodeView(await node(asking.resourceVersion)))
     }
-    guard let node else { return nil }
-    if let rejection = EvictionRanking.rejection(of: PodView(pod.object), under: pressure?.conditions ?? []) {
-      return rejection
+    guard let rejection else {
+      staticPodStarts(asking)
+      return nil
     }
-    // What was true of the node when the pod was bound to it counts, at least.
-    let view = NodeView(try await node(pod.object["metadata"]["resourceVersion"].string ?? ""))
-    return admitted.withLock { admitted in
-      let rejection = Self.rejection(
-        of: PodView(pod.object), by: view, beside: others(than: pod.uid, &admitted))
-      if rejection == nil { admitted[pod.uid] = PodAllocation(askedBy: pod.object) }
-      return rejection
+    AgentMetrics.countRejection(rejection.reason)
+    ledger.withLock { $0.admitted[asking.uid] = nil }
+    return rejection
+  }
+
+  func judge(_ pod: PodView, on node: NodeView) throws -> Rejection? {
+    try ledger.withLock { try judge(pod, on: node, &$0) }
+  }
+
+  func makeRoom(forStatic pod: PodView, on node: NodeView) {
+    ledger.withLock { ledger in
+      // The pod's mirror has its name, but another UID.
+      let staying: [PodView] = others(than: pod.uid, &ledger).filter {
+        $0.key != pod.key && ledger.preempted[$0.uid] == nil
+      }
+      _ = makeRoom(for: pod, on: node, among: staying, &ledger)
     }
+  }
+
+  /// The objections that need neither the Node nor the other pods.
+  private func localRejection(of pod: PodView) -> Rejection? {
+    EvictionRanking.rejection(of: pod, under: pressure?.conditions ?? [])
+      ?? forbiddenSysctl(in: pod.object).map { Rejection(reason: "SysctlForbidden", message: $0) }
+  }
+
+  private func judge(_ pod: PodView, on node: NodeView, _ ledger: inout Ledger) throws -> Rejection? {
+    // A pod that was preempted before it asked is ended by its worker, and must preempt nobody.
+    if ledger.preempted[pod.uid] != nil { return nil }
+    let taken: [PodView] = others(than: pod.uid, &ledger)
+    var staying: [PodView] = taken.filter { ledger.preempted[$0.uid] == nil }
+    for older in waiting(before: pod, ledger) {
+      if localRejection(of: older) == nil, Self.rejection(of: older, by: node, beside: staying) == nil {
+        ledger.admitted[older.uid] = PodAllocation(askedBy: older.object)
+        staying.append(older)
+      } else {
+        ledger.passedOver.insert(older.uid)
+      }
+    }
+    let isCritical: Bool = EvictionRanking.isCritical(pod)
+    if let rejection = Self.rejection(of: pod, by: node, beside: staying, mayPreempt: isCritical) { return rejection }
+    if isCritical, let rejection = makeRoom(for: pod, on: node, among: staying, &ledger) { return rejection }
+    ledger.admitted[pod.uid] = PodAllocation(askedBy: pod.object)
+    if ledger.preempted.isEmpty { return nil }
+    let present: [PodView] = others(than: pod.uid, &ledger).filter { other in
+      ledger.preempted[other.uid].map { MonotonicTime.now < $0 } ?? true
+    }
+    guard Self.rejection(of: pod, by: node, beside: present) == nil else { throw WaitsForVictims() }
+    return nil
+  }
+
+  /// - Returns: a rejection if preemption can't help. Then no pod is preempted.
+  private func makeRoom(
+    for pod: PodView, on node: NodeView, among staying: [PodView], _ ledger: inout Ledger
+  ) -> Rejection? {
+    let shortages: [Shortage] = Self.shortages(for: pod, on: node, beside: staying)
+    guard let first: Shortage = shortages.first else { return nil }
+    switch CriticalPreemption.victims(for: pod, shortages, among: staying) {
+    case .failure(let rejection): return rejection
+    case .success(let victims):
+      for victim in victims {
+        ledger.preempted[victim.uid] = .after(seconds: victim.gracePeriodSeconds) + Self.victimTimeout
+        AgentMetrics.countPreemption(for: first.resource)
+        preempt(victim)
+      }
+      return nil
+    }
+  }
+
+  /// The older pods that have not been judged, oldest first. Within a second, the order of the last writes counts.
+  private func waiting(before pod: PodView, _ ledger: Ledger) -> [PodView] {
+    func age(_ pod: PodView) -> (Int64, UInt64) {
+      (pod.creationTime?.secondsSinceEpoch ?? 0, UInt64(pod.resourceVersion) ?? 0)
+    }
+    let unjudged: [PodView] = pods().map { PodView($0) }.filter {
+      !Self.hasBegun($0) && $0.uid != pod.uid && ledger.admitted[$0.uid] == nil && !ledger.passedOver.contains($0.uid)
+    }
+    return unjudged.filter { !$0.isBeingDeleted && !$0.isFinished && age($0) < age(pod) }.sorted { age($0) < age($1) }
+  }
+
+  private static func hasBegun(_ pod: PodView) -> Bool {
+    !pod.object["status"]["startTime"].isNull || EvictionRanking.isStatic(pod)
   }
 
   /// Whether the node has room for what a pod that it has taken newly asks for.
@@ -86,16 +196,16 @@ final class PodAdmission: Sendable {
   func resize(of pod: PodManifest) async throws -> PodLifecycle.ResizeVerdict {
     guard let node else { return .granted }
     let view = NodeView(try await node(pod.object["metadata"]["resourceVersion"].string ?? ""))
-    return admitted.withLock { admitted in
+    return ledger.withLock { ledger in
       let asking: PodView = PodView(pod.object)
-      let taken: [PodView] = others(than: pod.uid, &admitted)
+      let taken: [PodView] = others(than: pod.uid, &ledger)
       var verdict: PodLifecycle.ResizeVerdict = Self.resize(of: asking, on: view, beside: taken)
       if verdict == .granted {
-        let promised: PodAllocation = admitted[pod.uid] ?? PodAllocation(reportedBy: pod.object)
+        let promised: PodAllocation = ledger.admitted[pod.uid] ?? PodAllocation(reportedBy: pod.object)
         let later: [PodView] = grantingResizes(before: PodView(promised.applied(to: pod.object)), on: view, to: taken)
         verdict = Self.resize(of: asking, on: view, beside: later)
       }
-      if verdict == .granted { admitted[pod.uid] = PodAllocation(askedBy: pod.object) }
+      if verdict == .granted { ledger.admitted[pod.uid] = PodAllocation(askedBy: pod.object) }
       return verdict
     }
   }
@@ -131,91 +241,25 @@ final class PodAdmission: Sendable {
   }
 
   /// The other pods that the node has taken, as if they asked for what they were promised.
-  private func others(than uid: String, _ admitted: inout [String: PodAllocation]) -> [PodView] {
+  private func others(than uid: String, _ ledger: inout Ledger) -> [PodView] {
     let known = pods().map { PodView($0) }
     let uids = Set(known.map(\.uid))
-    admitted = admitted.filter { uids.contains($0.key) }
+    ledger.admitted = ledger.admitted.filter { uids.contains($0.key) }
+    ledger.preempted = ledger.preempted.filter { uids.contains($0.key) }
+    ledger.passedOver.formIntersection(uids)
     var others: [PodView] = []
     for other in known where other.uid != uid && !other.isFinished {
-      let promised = admitted[other.uid]
-      if promised == nil, other.object["status"]["startTime"].isNull { continue }
+      let promised = ledger.admitted[other.uid]
+      if promised == nil, !Self.hasBegun(other) { continue }
       others.append(PodView((promised ?? PodAllocation(reportedBy: other.object)).applied(to: other.object)))
     }
     return others
   }
 
   /// What is wrong with the kernel parameters that the pod wants; nil if nothing is.
-  func forbiddenSysctl(of pod: PodManifest) -> String? {
-    sysctls.objection(to: pod.object["spec"]).map { "forbidden sysctl: \($0)" }
-  }
+  func forbiddenSysctl(of pod: PodManifest) -> String? { forbiddenSysctl(in: pod.object) }
 
-  // MARK: Rules
-
-  /// Source: Kubernetes, the kubelet's general predicates; the first objection counts.
-  static func rejection(
-    of pod: PodView, by node: NodeView, beside others: [PodView]
-  ) -> Rejection? {
-    func failed(_ predicate: String, _ why: String) -> Rejection {
-      Rejection(reason: predicate, message: "Predicate \(predicate) failed: \(why)")
-    }
-    if let system = pod.object["spec"]["os"]["name"].string, system != "linux" {
-      return Rejection(
-        reason: "PodOSNotSupported", message: "Failed to admit pod as the OS field doesn't match node OS")
-    }
-    if let shortage = shortage(for: pod, on: node, beside: others) { return shortage }
-    if !NodeSelector.allows(node, spec: pod.object["spec"]) {
-      return failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
-    }
-    let ports = pod.hostPorts
-    if others.contains(where: { PodView.isConflict(between: ports, and: $0.hostPorts) }) {
-      return failed("NodePorts", "node(s) didn't have free ports for the requested pod ports")
-    }
-    if node.taints.contains(where: { $0["effect"] == "NoExecute" && !pod.tolerates($0) }) {
-      return failed("TaintToleration", "node(s) had taints that the pod didn't tolerate")
-    }
-    return nil
-  }
-
-  /// Source: Kubernetes, "Resize CPU and Memory Resources assigned to Containers", "Pod resize status".
-  static func resize(
-    of pod: PodView, on node: NodeView, beside others: [PodView]
-  ) -> PodLifecycle.ResizeVerdict {
-    let (requests, allocatable) = (pod.requests, node.allocatable)
-    for name in ["memory", "cpu"] {
-      guard let capacity = allocatable.find(name), requests[name] > capacity else { continue }
-      let (requested, most) =
-        name == "cpu"
-        ? (requests[name].milliValue, capacity.milliValue) : (requests[name].value, capacity.value)
-      return .infeasible(
-        "Node didn't have enough capacity: \(name), requested: \(requested), capacity: \(most)")
-    }
-    if let shortage = shortage(for: pod, on: node, beside: others) { return .deferred(shortage.message) }
-    return .granted
-  }
-
-  /// Resources that the node doesn't list are counted elsewhere, if at all.
-  private static func shortage(
-    for pod: PodView, on node: NodeView, beside others: [PodView]
-  ) -> Rejection? {
-    func lack(_ name: String, _ requested: Int64, _ used: Int64, _ capacity: Int64) -> Rejection {
-      Rejection(
-        reason: "OutOf\(name)",
-        message: "Node didn't have enough resource: \(name), requested: \(requested), used: \(used), "
-          + "capacity: \(capacity)")
-    }
-    let allocatable = node.allocatable
-    if let most = allocatable.find("pods")?.value, Int64(others.count) >= most {
-      return lack("pods", 1, Int64(others.count), most)
-    }
-    var used = ResourceAmounts()
-    for other in others { used.add(other.requests) }
-    for (name, amount) in pod.requests.amounts where !amount.isZero && !pod.getsByClaim(name) {
-      let listed = allocatable.find(name) ?? (name.hasPrefix("hugepages-") ? .zero : nil)
-      guard let capacity = listed, used[name] + amount > capacity else { continue }
-      return name == "cpu"
-        ? lack(name, amount.milliValue, used[name].milliValue, capacity.milliValue)
-        : lack(name, amount.value, used[name].value, capacity.value)
-    }
-    return nil
+  private func forbiddenSysctl(in pod: Value) -> String? {
+    sysctls.objection(to: pod["spec"]).map { "forbidden sysctl: \($0)" }
   }
 }

@@ -13,9 +13,10 @@ enum EvictionRanking {
   }
 
   /// Static pods and those of the classes `system-cluster-critical` and `system-node-critical` are never evicted.
-  static func isCritical(_ pod: PodView) -> Bool {
-    pod.priority >= 2_000_000_000 || pod.object["metadata"]["annotations"].has(StaticManifest.mirrorAnnotation)
-  }
+  static func isCritical(_ pod: PodView) -> Bool { pod.priority >= 2_000_000_000 || isStatic(pod) }
+
+  /// Whether a pod of the API is the mirror of a static pod.
+  static func isStatic(_ pod: PodView) -> Bool { pod.annotations.has(StaticManifest.mirrorAnnotation) }
 
   /// Sorts pods into eviction order. Pods that use more than they requested come first; ties are broken by priority,
   /// and then by the excess usage. Inodes and PIDs can't be requested, so for these signals priority comes first.
@@ -35,6 +36,11 @@ enum EvictionRanking {
       "The node was low on resource: \(signal.resource). Threshold quantity: \(signal.text(shortage.threshold)), "
       + "available: \(signal.text(shortage.available)). "
     guard !["inodes", "pids"].contains(signal.resource) else { return message }
+    if signal == .memory, let request = candidate.pod.object["spec"]["resources"]["requests"]["memory"].quantity {
+      message +=
+        "Pod \(candidate.pod.name) was using \(signal.text(candidate.usage)), request is \(request), "
+        + "has larger consumption of memory. "
+    }
     for container in candidate.pod.initContainers + candidate.pod.containers {
       let request = container["resources"]["requests"][signal.resource].quantity ?? .zero
       guard let name = container["name"].string, let used = candidate.containers[name], used > request.value else {

@@ -50,6 +50,16 @@ enum AgentMetrics {
     metrics.count(.init("kubelet_evictions", "Pods evicted under pressure."), [("eviction_signal", signal.rawValue)])
   }
 
+  static func countPreemption(for resource: String) {
+    metrics.count(.init("kubelet_preemptions", "Pods preempted for critical pods."), [("preemption_signal", resource)])
+  }
+
+  static func countRejection(_ reason: String) {
+    // Users name extended resources, so these share a label.
+    let label: String = reason.contains("/") || reason.hasPrefix("OutOfhugepages") ? "OutOfExtendedResources" : reason
+    metrics.count(.init("kubelet_admission_rejections_total", "Pods that the node refused."), [("reason", label)])
+  }
+
   /// The labels of `prober_probe_total`.
   static func probeLabels(
     _ kind: ProbeKind, _ outcome: ProbeTracker.Outcome, container: String, of pod: PodManifest
