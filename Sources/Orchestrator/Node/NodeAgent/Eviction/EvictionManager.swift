@@ -185,13 +185,13 @@ struct EvictionManager: Sendable {
     record("EvictionThresholdMet", "Attempting to reclaim \(shortage.signal.resource)")
     var workers: [String: PodWorker] = [:]
     var candidates: [EvictionRanking.Candidate] = []
-    let isOnOtherDisk = await !hasOneDisk() && shortage.signal.isOfImages && !runtime.writesBesideImages
+    let isOneDisk: Bool = await hasOneDisk()
     // Static pods are not among these, only their mirrors, which have no worker.
     for object in agent.pods.list() {
       let pod = PodView(object)
       guard let worker = agent.workers.withLock({ $0[pod.uid]?.worker }), await worker.canBeEvicted else { continue }
       workers[pod.uid] = worker
-      candidates.append(isOnOtherDisk ? .init(pod: pod, usage: 0) : await usage(of: pod, shortage.signal))
+      candidates.append(await usage(of: pod, shortage.signal, isOneDisk: isOneDisk))
     }
     guard let victim = EvictionRanking.rank(candidates, for: shortage.signal).first,
       let worker = workers[victim.pod.uid]
@@ -214,7 +214,7 @@ struct EvictionManager: Sendable {
     return true
   }
 
-  private func usage(of pod: PodView, _ signal: EvictionSignal) async -> EvictionRanking.Candidate {
+  private func usage(of pod: PodView, _ signal: EvictionSignal, isOneDisk: Bool) async -> EvictionRanking.Candidate {
     var candidate = EvictionRanking.Candidate(pod: pod, usage: 0)
     guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return candidate }
     guard signal.pressure == .disk else {
@@ -228,17 +228,22 @@ struct EvictionManager: Sendable {
       }
       return candidate
     }
-    func amount(_ paths: [String]) async -> Int64 {
-      let sizes = (try? await Disk.onThread { paths.map { Disk.size(of: $0) } }) ?? []
-      return sizes.reduce(0) { $0 + (signal.resource == "inodes" ? $1.files : $1.bytes) }
-    }
-    for container in sandbox.containers {
-      guard let size = try? await Disk.onThread({ runtime.diskUsage(of: container.id) }) else { continue }
-      candidate.containers[container.name, default: 0] += signal.resource == "inodes" ? size.files : size.bytes
-    }
     let volumes = LocalStorage.volumes(of: PodManifest(pod.object)).map { agent.environment.paths.volume(pod.uid, $0) }
-    candidate.usage = await amount(volumes) + candidate.containers.values.reduce(0, +)
-    return candidate
+    let measured: EvictionRanking.Candidate? = try? await Disk.onThread { [candidate] in
+      var candidate: EvictionRanking.Candidate = candidate
+      func amount(_ size: Disk.Size?) -> Int64 { (signal.resource == "inodes" ? size?.files : size?.bytes) ?? 0 }
+      // With two disks, only what a pod has on the full one counts.
+      let isImageDisk: Bool = !isOneDisk && signal.isOfImages
+      for container in sandbox.containers {
+        let layer: Int64 = !isOneDisk && runtime.writesBesideImages ? amount(runtime.writtenSize(container.id)) : 0
+        candidate.containers[container.name, default: 0] +=
+          isImageDisk ? layer : amount(runtime.diskUsage(of: container.id)) - layer
+      }
+      candidate.usage = candidate.containers.values.reduce(0, +)
+      for volume in volumes where !isImageDisk { candidate.usage += amount(Disk.size(of: volume)) }
+      return candidate
+    }
+    return measured ?? candidate
   }
 
   // MARK: Telling

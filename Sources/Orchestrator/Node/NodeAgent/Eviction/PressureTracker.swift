@@ -9,7 +9,7 @@
 /// While disk space is low, the shell removes files that no pod needs and measures again. Only then does it call
 /// ``decide(_:now:)``, which returns the node's conditions and the shortage for which one pod must be evicted.
 ///
-/// Three rules keep it steady. A threshold that is met stays so until its minimum reclaim is free, too. A soft threshold
+/// Three rules keep it steady. A threshold that evicts stays met until its minimum reclaim is free, too. A soft threshold
 /// evicts only when it has been met for its grace period. A condition outlasts its threshold by the transition period.
 ///
 /// ## A worked example
@@ -49,6 +49,8 @@ struct PressureTracker: Sendable {
   let policy: EvictionPolicy
   /// The thresholds that were met at the last decision, and since when without a break.
   private var metSince: [Key: Duration] = [:]
+  /// Those of them whose grace period was over. Only these hold until the minimum reclaim is free.
+  private var due: Set<Key> = []
   /// When a threshold of each condition was met last.
   private var lastMet: [Pressure: Duration] = [:]
 
@@ -63,8 +65,8 @@ struct PressureTracker: Sendable {
       for (isHard, thresholds) in [(true, policy.hard), (false, policy.soft)] {
         guard let threshold = thresholds[signal]?.of(measured.capacity), threshold > 0 else { continue }
         let goal = threshold + (policy.minimumReclaim[signal]?.of(measured.capacity) ?? 0)
-        let wasMet = metSince[Key(signal: signal, isHard: isHard)] != nil
-        guard measured.available < (wasMet ? goal : threshold) else { continue }
+        let wasDue: Bool = due.contains(Key(signal: signal, isHard: isHard))
+        guard measured.available < (wasDue ? goal : threshold) else { continue }
         shortages.append(
           Shortage(
             signal: signal, isHard: isHard, threshold: threshold, available: measured.available,
@@ -85,8 +87,11 @@ struct PressureTracker: Sendable {
       lastMet[shortage.signal.pressure] = now
       decision.conditions.insert(shortage.signal.pressure)
       let isDue = shortage.isHard || now - since >= policy.gracePeriods[shortage.signal] ?? .zero
-      if isDue, decision.eviction == nil { decision.eviction = shortage }
+      guard isDue else { continue }
+      due.insert(key)
+      if decision.eviction == nil { decision.eviction = shortage }
     }
+    due.formIntersection(met.keys)
     metSince = met
     for (pressure, time) in lastMet where now - time < policy.transitionPeriod { decision.conditions.insert(pressure) }
     return decision
@@ -95,7 +100,7 @@ struct PressureTracker: Sendable {
   /// The grace period for the containers of an evicted pod, in seconds.
   func graceSeconds(for shortage: Shortage, asked: Int64) -> Int64 {
     let least = PodLifecycle.Limits.evictionGraceSeconds
-    if shortage.isHard { return least }
+    if shortage.isHard || policy.gracePeriods[shortage.signal] == .zero { return least }
     return max(least, policy.maxPodGraceSeconds < 0 ? asked : min(asked, policy.maxPodGraceSeconds))
   }
 }
