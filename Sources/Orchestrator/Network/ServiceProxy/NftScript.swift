@@ -27,6 +27,8 @@ public struct NftScript {
   static func table(_ family: IPFamily) -> String { "\(family) martlet" }
   /// The bit of the packet mark that asks for masquerading; kube-proxy's own.
   static let mark = "0x4000"
+  /// Connections that begin together could otherwise be given one source port, and the kernel would drop a SYN.
+  private static let masquerade: String = "masquerade fully-random"
 
   /// What the rules must know of the cluster's network.
   public struct Network: Sendable, Equatable {
@@ -119,17 +121,21 @@ public struct NftScript {
     add("add rule \(table) output jump services")
     add("add chain \(table) postrouting { type nat hook postrouting priority 100 ; }")
     // The bit is cleared: VXLAN's outer packet inherits the mark, and would be masqueraded too, with a wrong checksum.
-    add("add rule \(table) postrouting meta mark and \(Self.mark) != 0 meta mark set meta mark xor \(Self.mark) masquerade")
-    add("add rule \(table) postrouting \(ip) saddr . \(ip) daddr @hairpin masquerade")
+    add(
+      "add rule \(table) postrouting meta mark and \(Self.mark) != 0 meta mark set meta mark xor \(Self.mark) "
+        + Self.masquerade)
+    // The node's own address may be an endpoint too, and its direct connections to itself must keep their source.
+    add("add rule \(table) postrouting ct status dnat \(ip) saddr . \(ip) daddr @hairpin \(Self.masquerade)")
     if ip == .v4 {
       add("add rule \(table) postrouting ct status dnat ip saddr 127.0.0.0/8 oifname != \"lo\" masquerade")
     }
     if let pods {
       // What comes from outside to a ClusterIP was led on here, so its answer must come back here. What others have
-      // translated, such as a plug-in's host ports, keeps its source.
+      // translated, such as a plug-in's host ports, keeps its source. The node itself counts as outside: it has chosen
+      // its source by the route to the ClusterIP, and an endpoint behind another interface may have no way back.
       add(
         "add rule \(table) postrouting ct status dnat ct original \(ip) daddr @served "
-          + "\(ip) saddr != \(pods) \(ip) daddr \(pods) masquerade")
+          + "\(ip) saddr != \(pods) \(Self.masquerade)")
       // To the world outside, pods' addresses mean nothing.
       add("add rule \(table) postrouting \(ip) saddr \(pods) \(ip) daddr != \(pods) masquerade")
     }
