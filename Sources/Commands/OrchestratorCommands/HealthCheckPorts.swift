@@ -1,5 +1,6 @@
 import HTTPServer
 import KubeAPI
+import KubeClient
 import Logging
 import Netfilter
 import ServiceProxy
@@ -13,9 +14,13 @@ final class HealthCheckPorts: Sendable {
   }
 
   private let ports = Mutex<[Int: Port]>([:])
+  private let router: Mutex<ServiceRouter?> = Mutex(nil)
   private let log: Logger
 
   init(log: Logger) { self.log = log }
+
+  /// Call this before the first update: the answers depend on the router's health.
+  func attach(to router: ServiceRouter) { self.router.withLock { $0 = router } }
 
   /// Opens and closes ports, so that there is one for each of `checks`.
   func update(_ checks: [HealthCheck]) {
@@ -45,24 +50,30 @@ final class HealthCheckPorts: Sendable {
     let listener = HTTPListener(address: family.anyAddress, port: port, tls: nil, logger: log) { _ in
       self.answer(port) ?? HTTPResponse(status: 503)
     }
+    var isReported: Bool = false
     while !Task.isCancelled {
       do { return try await listener.run() } catch {
         // Another proxy that is about to leave may have it.
         log.warning(
           "cannot serve load balancers' health checks on port {port} yet: {error}",
           metadata: ["port": "\(port)", "error": "\(error)"])
+        if !isReported, !Task.isCancelled, let check: HealthCheck = ports.withLock({ $0[port]?.check }) {
+          router.withLock { $0 }?.healthCheckFailed(check, error)
+          isReported = true
+        }
         try? await Task.sleep(for: .seconds(5))
       }
     }
   }
 
   private func answer(_ port: Int) -> HTTPResponse? {
-    guard let check = ports.withLock({ $0[port]?.check }) else { return nil }
+    guard let check = ports.withLock({ $0[port]?.check }), let router = router.withLock({ $0 }) else { return nil }
+    let (status, body): (Int, Value) = check.answer(router.health, now: .now)
     return HTTPResponse(
-      status: check.endpoints > 0 ? 200 : 503,
+      status: status,
       fields: [
         "Content-Type": "application/json", "X-Content-Type-Options": "nosniff",
         "X-Load-Balancing-Endpoint-Weight": "\(check.endpoints)",
-      ], body: .bytes(check.answer.json))
+      ], body: .bytes(body.json))
   }
 }

@@ -104,7 +104,11 @@ struct ProxyCommand: AsyncParsableCommand {
     settings.reservedPorts = reserved
     let healthChecks = HealthCheckPorts(log: log)
     settings.healthChecksChanged = { healthChecks.update($0) }
-    settings.rulesWritten = { MetricsPort.markReady() }
+    settings.rulesWritten = {
+      // The kernel has these settings only once the rules have loaded its conntrack module.
+      if mode == .nftables { ConntrackSettings.apply(log: log) }
+      MetricsPort.markReady()
+    }
     let keeper: any RuleKeeper
     switch mode {
     case .nftables:
@@ -117,6 +121,7 @@ struct ProxyCommand: AsyncParsableCommand {
       keeper = UserspaceProxy(openFiles: OpenFiles.raiseLimit(), log: log)
     }
     let router = ServiceRouter(settings, client: client, keeper: keeper, log: log)
+    healthChecks.attach(to: router)
     let enforcer = PolicyEnforcer(nodeName: settings.nodeName, hasNftables: mode == .nftables, client: client, log: log)
     if !networkPolicy {
       await enforcer.removeRules()

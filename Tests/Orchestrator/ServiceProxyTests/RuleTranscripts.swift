@@ -11,7 +11,7 @@ import Testing
 /// | command | effect |
 /// |---|---|
 /// | `service web ip=10.96.0.1 ports=http:80:30080,dns:53/udp …` | a service: `name:port[/protocol][:nodePort]`; input lines are members of its spec as JSON; `balancer=` is the address of its load balancer |
-/// | `slice web ports=http:8080 10.244.0.2@n1 10.244.1.2@n2!` | its only slice; `!` is not ready, `?` ends but serves |
+/// | `slice web ports=http:8080 10.244.0.2@n1 10.244.1.2@n2!` | its only slice; `!` is not ready, `?` ends but serves; input lines are more endpoints as JSON |
 /// | `slice web near=east,west …` | the zones that its endpoints are meant for, one after the other; `-` for none |
 /// | `slice web hints=nodes …` | each endpoint is meant for its own node |
 /// | `service web label=KEY …` | a service with that label |
@@ -21,6 +21,7 @@ import Testing
 /// | `remove web` | service and slice |
 /// | `blocks 10.96.0.0/12 …` | ServiceCIDRs, each with one block |
 /// | `targets` | where packets from inside go |
+/// | `clients NODE-IP` | the outside addresses, and who may use them |
 /// | `full` | the whole program |
 /// | `change` | what changes since the last `full` or `change` |
 struct RuleWorld {
@@ -59,6 +60,7 @@ struct RuleWorld {
       if let label = command.value("label") { services[name]?["metadata"]["labels"][label] = "" }
       if let address = command.value("balancer") {
         services[name]?["status"]["loadBalancer"]["ingress"] = [["ip": Value(address)]]
+        services[name]?["status"]["loadBalancer"]["ingress"][0]["ipMode"] = Value(command.value("mode"))
       }
     case "slice":
       var slice: Value = ["addressType": "IPv4"]
@@ -89,7 +91,11 @@ struct RuleWorld {
           if command.value("hints") == "nodes" { endpoint["hints"]["forNodes"] = [["name": Value(node)]] }
           return endpoint
         })
+      for line in command.input.split(separator: "\n") { slice["endpoints"].append(try Value(json: Array(line.utf8))) }
       slices["default/\(name)"] = [slice]
+    case "clients":
+      place.nodeIPs = [name].compactMap { IPAddress($0) }
+      return rules.ports.values.map { "\($0.externalAddresses) for \($0.clientNetworks)" }.joined()
     case "zone": place.zone = name
     case "unreachable":
       let words = command.bareArguments.map { String($0) }
@@ -155,7 +161,7 @@ struct RuleWorld {
       "endpoints": [
         endpoint("10.244.0.2", "n1"), endpoint("10.244.0.3", "n1", isReady: false), endpoint("10.244.1.2", "n2"),
         endpoint("fd00::2", "n1"),
-      ]
+      ], "ports": [["port": 80]],
     ]
     var service: Value = ["metadata": ["namespace": "shop", "name": "web"], "spec": ["healthCheckNodePort": 30_900]]
     let check = try #require(HealthCheck(service, [slice, slice], node: "n1"))
@@ -163,6 +169,12 @@ struct RuleWorld {
     #expect(
       check.answer.jsonString
         == #"{"service":{"namespace":"shop","name":"web"},"localEndpoints":1,"serviceProxyHealthy":true}"#)
+    #expect(HealthCheck(service, [["endpoints": slice["endpoints"]]], node: "n1")?.endpoints == 0)
+    var health: ProxyHealth = ProxyHealth()
+    let start: Timestamp = Timestamp(secondsSinceEpoch: 1_000, nanoseconds: 0)
+    health.noteChange(at: start)
+    let statuses: [Int] = [59, 60].map { check.answer(health, now: start.adding(.seconds($0))).status }
+    #expect(statuses == [200, 503])
     service["spec"].remove("healthCheckNodePort")
     #expect(HealthCheck(service, [slice], node: "n1") == nil)
   }

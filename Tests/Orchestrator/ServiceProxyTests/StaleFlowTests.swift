@@ -63,6 +63,20 @@ struct StaleFlowTests {
     #expect(left.contains(flow(to: "10.96.0.10", 53, answeredBy: "10.96.0.10", 53)))
   }
 
+  @Test func `flows that are older than their node port start again`() {
+    let left = stale(from: RuleSet([port(["10.244.0.2"])]), to: RuleSet([port(["10.244.0.2"], nodePort: 30_053)]))
+    #expect(left.contains(flow(to: "172.30.0.11", 30_053, answeredBy: "172.30.0.11", 30_053)))
+    #expect(!left.contains(flow(to: "10.96.0.10", 53, answeredBy: "10.244.0.2")))
+  }
+
+  @Test func `the table of connections only grows, and an administrator's timeout stays`() {
+    let current: [String: Int] = [
+      "max": 65_536, "buckets": 65_536, "tcp_timeout_close_wait": 60, "tcp_timeout_established": 600,
+    ]
+    let changes: [String: Int] = ConntrackSettings.changes(processors: 2) { current[$0] }
+    #expect(changes == ["max": 131_072, "tcp_timeout_close_wait": 3_600])
+  }
+
   @Test("flows by a node's port count, of whatever address")
   func nodePort() {
     let left = stale(

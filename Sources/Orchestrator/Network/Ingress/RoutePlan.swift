@@ -221,7 +221,7 @@ struct RoutePlan {
         let conditions = endpoint["conditions"]
         if conditions["ready"] != false {
           ready.insert(address)
-        } else if conditions["serving"] == true, conditions["terminating"] == true {
+        } else if conditions["serving"] != false, conditions["terminating"] == true {
           terminating.insert(address)
         }
       }

@@ -22,7 +22,8 @@ public struct HealthCheck: Sendable, Equatable {
     self.port = port
     namespace = service["metadata"]["namespace"].string ?? ""
     name = service["metadata"]["name"].string ?? ""
-    let own = slices.flatMap { $0["endpoints"].elements }.filter {
+    // A pod that lacks the service's named ports is listed in a slice without ports, and gets no traffic.
+    let own = slices.filter { !$0["ports"].isEmpty }.flatMap { $0["endpoints"].elements }.filter {
       $0["nodeName"].string == node && $0["conditions"]["ready"] != false
     }
     // A dual-stack pod is an endpoint in each family.
@@ -37,5 +38,12 @@ public struct HealthCheck: Sendable, Equatable {
       "service": ["namespace": Value(namespace), "name": Value(name)], "localEndpoints": Value(endpoints),
       "serviceProxyHealthy": true,
     ]
+  }
+
+  /// The response of a proxy with that health. A proxy that can't update its rules must get no traffic.
+  package func answer(_ health: ProxyHealth, now: Timestamp) -> (status: Int, body: Value) {
+    var body: Value = answer
+    body["serviceProxyHealthy"] = Value(health.isCurrent(at: now))
+    return (endpoints > 0 && health.isCurrent(at: now) ? 200 : 503, body)
   }
 }

@@ -27,12 +27,15 @@ public struct ProxyHealth: Sendable {
       && !node["spec"]["taints"].elements.contains { $0["key"] == "ToBeDeletedByClusterAutoscaler" }
   }
 
+  func isCurrent(at now: Timestamp) -> Bool { waitingSince.map { now.since($0) < Self.patience } ?? true }
+
   /// The answer to `/healthz` or `/livez`; nil for another path. Only `/healthz` requires that rules have been written
   /// and that the node is eligible.
   public func answer(to path: String, now: Timestamp) -> (status: Int, body: Value)? {
-    var isWell = waitingSince.map { now.since($0) < Self.patience } ?? true
+    var isWell = isCurrent(at: now)
     var body: Value = [
       "lastUpdated": updatedAt.map { Value($0) } ?? "0001-01-01T00:00:00Z", "currentTime": Value(now),
+      "healthy": Value(isWell),
     ]
     switch path {
     case "/livez": break

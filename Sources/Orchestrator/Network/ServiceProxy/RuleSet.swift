@@ -128,6 +128,8 @@ public struct NodePlace: Equatable, Sendable {
   var tunnelPort: String?
   /// The addresses at which pods reach this node and its name server.
   var gateways: [String] = []
+  /// The Node's internal addresses.
+  var nodeIPs: [IPAddress] = []
   var unreachable: UnreachableNodes = UnreachableNodes()
 
   static let loopback = "127.0.0.1"
@@ -143,6 +145,8 @@ public struct NodePlace: Equatable, Sendable {
   init(name: String, node: Value, machine: [IPAddress], servesLoopback: Bool, reservedPorts: Set<String>) {
     self.init(name: name, zone: node["metadata"]["labels"]["topology.kubernetes.io/zone"].string)
     self.reservedPorts = reservedPorts.union(MachinePorts.all(of: node))
+    nodeIPs = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
+      .compactMap { IPAddress($0["address"].string ?? "") }
     tunnelPort = MachinePorts.tunnel(of: node)
     // A service on port 53 must take neither the pods' name server nor the machine's resolver.
     let gateways = CIDR.allAssigned(to: node).map(\.gateway) + [NameServerLink.address(of: node)].compactMap { $0 }
@@ -203,8 +207,14 @@ extension RuleSet {
       externalGrants?.contains($0) != false && !place.gateways.contains($0)
     }
     let clients = spec["loadBalancerSourceRanges"].strings
-    let networks = clients.compactMap { CIDR($0.filter { $0 != " " })?.masked }
-      .filter { IPFamily($0.address) == family }.map(\.description)
+    var ranges: [CIDR] = clients.compactMap { CIDR($0.filter { !$0.isWhitespace })?.masked }
+      .filter { IPFamily($0.address) == family }
+    // A node that holds a load balancer's address also connects from that address. The built-in load balancer's
+    // addresses are those of other nodes, which the ranges may be meant to exclude.
+    if granted == nil, ranges.contains(where: { range in place.nodeIPs.contains { range.contains($0) } }) {
+      ranges += balancer.compactMap { IPAddress($0) }.map { CIDR(host: $0) }
+    }
+    let networks: [String] = ranges.map(\.description)
     let internalIsLocal = spec["internalTrafficPolicy"].string == "Local"
     let externalIsLocal = spec["externalTrafficPolicy"].string == "Local"
     let affinity: Int64? =
@@ -264,6 +274,7 @@ extension RuleSet {
       /// Whose proxies are to take it before others; nobody's for one that is everybody's.
       var zones: [String]
       var nodes: [String]
+      var isTerminating: Bool
     }
     private var ready: Set<Endpoint> = []
     /// Those that still serve while they end.
@@ -278,6 +289,7 @@ extension RuleSet {
       without unreachable: UnreachableNodes
     ) {
       var doubted: Set<Endpoint> = []
+      var lasting: Set<ServicePort.Target> = []
       for slice in slices where slice["addressType"].string == (family == .v6 ? "IPv6" : "IPv4") {
         guard
           let port = slice["ports"].elements.first(where: {
@@ -293,15 +305,20 @@ extension RuleSet {
           let entry = Endpoint(
             target: .init(address: address, port: port), node: endpoint["nodeName"].string ?? "",
             zones: endpoint["hints"]["forZones"].elements.compactMap { $0["name"].string },
-            nodes: endpoint["hints"]["forNodes"].elements.compactMap { $0["name"].string })
+            nodes: endpoint["hints"]["forNodes"].elements.compactMap { $0["name"].string },
+            isTerminating: conditions["terminating"] == true)
+          if !entry.isTerminating { lasting.insert(entry.target) }
           if unreachable.hosts(address, node: entry.node) { doubted.insert(entry) }
           if conditions["ready"].bool ?? true {
             ready.insert(entry)
-          } else if conditions["serving"].bool ?? false, conditions["terminating"].bool ?? false {
+          } else if conditions["serving"].bool ?? true, entry.isTerminating {
             ending.insert(entry)
           }
         }
       }
+      // A terminating pod's address may already belong to its successor, even on another node.
+      ready = ready.filter { !$0.isTerminating || !lasting.contains($0.target) }
+      ending = ending.filter { !lasting.contains($0.target) }
       if doubted.isEmpty || ready.union(ending).isSubset(of: doubted) { return }
       ready.subtract(doubted)
       ending.subtract(doubted)

@@ -89,12 +89,23 @@ public final class ServiceRouter: Sendable {
     return health
   }
 
+  /// Reports on its Service that a health check's port can't be opened.
+  package func healthCheckFailed(_ check: HealthCheck, _ error: any Error) {
+    guard let service: Value = services.get(namespace: check.namespace, name: check.name) else { return }
+    events.record(
+      service, .warning, reason: "FailedToStartServiceHealthcheck",
+      message: """
+        node \(settings.nodeName) failed to start healthcheck "\(ObjectKey(service))" on port \(check.port): \(error)
+        """)
+  }
+
   /// Runs until the task is cancelled.
   public func run() async {
     slices.addIndex("service") { slice in Self.service(of: slice).map { ["\($0)"] } ?? [] }
     services.addHandler { [weak self] in self?.note(ObjectKey($0.object)) }
     slices.addHandler { [weak self] change in
-      if let key = Self.service(of: change.object) { self?.note(key) }
+      // A slice whose label changes leaves one service for another.
+      for key in change.versions.compactMap(Self.service) { self?.note(key) }
     }
     blocks.addHandler { [weak self] _ in self?.signal.yield() }
     nodes.addHandler { [weak self] _ in self?.signal.yield() }
@@ -205,13 +216,17 @@ public final class ServiceRouter: Sendable {
         ports[key] = service.map { RuleSet.compile($0, own, for: place) }
         checks[key] = service.flatMap { HealthCheck($0, own, node: settings.nodeName) }
       }
-      settings.healthChecksChanged(checks.values.filter { !place.reserves($0.port, .tcp) })
       let rules = RuleSet(ports.values.joined(), blocks: blocks.list())
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let old = written, await !keeper.isIntact(old) {
         log.warning("the nftables rules were removed externally; rewriting them")
         written = nil
       }
-      if rules == written { continue }
+      // Load balancers hear of an endpoint only when the rules lead to it.
+      let answers: [HealthCheck] = checks.values.filter { !place.reserves($0.port, .tcp) }
+      if rules == written {
+        settings.healthChecksChanged(answers)
+        continue
+      }
       progress.withLock { $0.noteChange(at: .now) }
       do {
         try await keeper.apply(rules, after: written)
@@ -220,6 +235,7 @@ public final class ServiceRouter: Sendable {
           settings.rulesWritten()
         }
         written = rules
+        settings.healthChecksChanged(answers)
         ProxyMetrics.synced(since: start, notice: notice, now: .now)
         progress.withLock { $0.noteUpdate(at: .now) }
         try? await Task.pause(for: Limits.collect)

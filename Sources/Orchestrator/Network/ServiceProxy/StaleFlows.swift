@@ -41,7 +41,12 @@ struct StaleFlows: Sendable {
       if old != nil {
         let served = before?.serving ?? []
         // Who only came doesn't concern those that others serve.
-        guard served.isEmpty ? !serving.isEmpty : !served.isSubset(of: serving) else { continue }
+        let hasChanged: Bool = served.isEmpty ? !serving.isEmpty : !served.isSubset(of: serving)
+        // A client may have sent to an address or a node port before the service had it.
+        let hasMoved: Bool =
+          before?.clusterAddresses != after?.clusterAddresses || before?.nodePort != after?.nodePort
+          || before?.externalAddresses != after?.externalAddresses
+        guard hasChanged || hasMoved && !serving.isEmpty else { continue }
       }
       let places = Set(serving.compactMap { Self.place($0.address, $0.port) })
       for port in [before, after].compactMap(\.self) {
