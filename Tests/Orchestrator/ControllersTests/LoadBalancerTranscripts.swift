@@ -80,7 +80,8 @@ struct LoadBalancerWorld {
         service["spec"]["ports"].append(port)
       }
       services[name] = service
-    case "pods": slices["shop/\(name)"] = [["endpoints": .array(words.map { ["nodeName": Value($0)] })]]
+    case "pods":
+      slices["shop/\(name)"] = [["ports": [["port": 80]], "endpoints": .array(words.map { ["nodeName": Value($0)] })]]
     case "hostport":
       let labels: Value = ["app": Value(command.value("app") ?? "other")]
       let container: Value = ["ports": [["hostPort": Value(Int(words[1]) ?? 0)]]]

@@ -12,22 +12,28 @@ struct EndpointSliceController: Sendable {
     let queue = WorkQueue<ObjectKey>()
     let expectations = Expectations()
     let pace: Pace = Pace()
+    let hinted: HintedServices = HintedServices()
     reconciler = Reconciler(name: "endpointslice", queue: queue, workers: 4, log: context.log) {
-      try await Self.reconcile($0, context, queue, expectations, pace)
+      try await Self.reconcile($0, context, queue, expectations, pace, hinted)
     }
     context.informer(.services).addHandler { queue.add(ObjectKey($0.object)) }
     context.followSlices(of: Self.manager) { queue.add($0, after: pace.shortPause(of: $0)) }
     context.followPodsOfServices(queue, pace)
+    context.followNodesOfServices(queue)
+    context.informer(.nodes).addHandler { for key in hinted.nodeChanged($0) { queue.add(key) } }
   }
 
   func run() async { await reconciler.run() }
 
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ expectations: Expectations,
-    _ pace: Pace
+    _ pace: Pace, _ hinted: HintedServices
   ) async throws {
     // What belonged to a Service that is gone is collected as its dependents.
-    guard let object = context.informer(.services).get(key) else { return expectations.forget(key) }
+    guard let object = context.informer(.services).get(key) else {
+      hinted.note([], of: key)
+      return expectations.forget(key)
+    }
     // The slices that are missing call again when they show; but nobody tells of one that a new list doesn't have.
     guard try await expectations.areMet(forSlicesOf: key, context) else {
       return queue.add(key, after: Expectations.patience)
@@ -35,13 +41,28 @@ struct EndpointSliceController: Sendable {
     let service = ServiceView(object)
     guard ServiceEndpoints.areFollowed(service) else { return }
     let slices = context.slices(of: key, manager)
+    let nodes: Informer = context.informer(.nodes)
+    let hints: ZoneHints? = ZoneHints.areWanted(by: service) ? hinted.hints(for: key, nodes: nodes.unordered) : nil
     let plan: EndpointSlices = pace.measure(key) {
       let pods: [PodView] = context.pods(in: key.namespace, matching: LabelSelector(labels: service.selector))
-      return decide(service, pods: pods, slices: slices) { node in
-        context.informer(.nodes).get(name: node).map(NodeView.init)?.labels["topology.kubernetes.io/zone"].string
-      }
+      return decide(service, pods: pods, slices: slices, hints: hints) { nodes.get(name: $0).map(NodeView.init) }
     }
-    try await plan.carryOut(key, slices, context, expectations)
+    func warn(_ problem: String) {
+      context.events.record(
+        object, .warning, reason: "FailedToUpdateEndpointSlices",
+        message: "Error updating Endpoint Slices for Service \(key): \(problem)")
+    }
+    do {
+      try await plan.carryOut(key, slices, context, expectations)
+    } catch let error as StatusError where ![404, 409].contains(error.code) {
+      warn(error.message)
+      throw error
+    }
+    if let omission: String = plan.omission { warn(omission) }
+    for news in hinted.note(plan.hinting, of: key) {
+      let kind: EventRecorder.Kind = news.refusal == nil ? .normal : .warning
+      context.events.record(object, kind, reason: news.reason, message: news.message)
+    }
   }
 
   /// What the slices of `service` should become.
@@ -49,20 +70,29 @@ struct EndpointSliceController: Sendable {
   /// - Parameters:
   ///   - pods: those of its namespace.
   ///   - slices: those of it that this controller has made.
-  ///   - zone: the zone of a node, by its name.
+  ///   - hints: given if the Service asks for automatic hints.
+  ///   - node: finds a Node by its name.
   static func decide(
-    _ service: ServiceView, pods: [PodView], slices: [Value], zone: (String) -> String?
+    _ service: ServiceView, pods: [PodView], slices: [Value], hints: ZoneHints? = nil, node: (String) -> NodeView?
   ) -> EndpointSlices {
     let families = ServiceEndpoints.families(service)
     let labels: Value = ServiceEndpoints.labels(service)
     var groups: [EndpointSlices.Group] = []
+    var omission: String?
+    let distribution: String? = hints == nil ? service.object["spec"]["trafficDistribution"].string : nil
     for pod in ServiceEndpoints.candidates(service, pods) {
+      let host: NodeView? = node(pod.nodeName)
+      // Nobody reports on the pods of a deleted Node, so their readiness means nothing.
+      if host == nil, !pod.nodeName.isEmpty, service.object["spec"]["publishNotReadyAddresses"] != true {
+        omission = "skipping Pod \(pod.name) for Service \(service.key): Node \(pod.nodeName) Not Found"
+        continue
+      }
       let addresses = ServiceEndpoints.addresses(of: pod)
+      // A pod with none of the named ports is listed too, because a headless Service's DNS records need no port.
       let ports = ServiceEndpoints.ports(service, pod)
-      if ports.isEmpty, !service.ports.isEmpty { continue }
       for type in families {
         guard let address = addresses.first(where: { IPAddress.isV6($0) == (type == "IPv6") }) else { continue }
-        let endpoint = endpoint(service, pod, address, zone)
+        let endpoint = endpoint(service, pod, address, zone: host.flatMap(ZoneHints.zone), distribution)
         if let index = groups.firstIndex(where: { $0.addressType == type && $0.ports == ports }) {
           groups[index].endpoints.append(endpoint)
         } else {
@@ -70,14 +100,39 @@ struct EndpointSliceController: Sendable {
         }
       }
     }
-    return EndpointSlices.plan(
+    let hinting: [ZoneHints.Outcome] = families.compactMap { hints?.apply(to: &groups, of: $0) }
+    var plan: EndpointSlices = EndpointSlices.plan(
       groups, slices: slices,
       blank: EndpointSlices.blank(service, owner: service.object, kind: "Service", labels, manager),
-      emptyTypes: families)
+      emptyTypes: families, isOwnerDeleted: service.isBeingDeleted)
+    (plan.omission, plan.hinting) = (omission, hinting)
+    if plan.create.isEmpty, plan.update.isEmpty { return plan }
+    let trigger: Timestamp? = slices.isEmpty ? service.creationTime : triggerTime(of: plan, after: slices, pods)
+    func stamped(_ slice: Value) -> Value {
+      var (slice, annotations): (Value, Value) = (slice, slice["metadata"]["annotations"])
+      annotations[EndpointsController.managedKey] = trigger.map { Value($0) } ?? .null
+      slice["metadata"]["annotations"] = annotations.isEmpty ? .null : annotations
+      return slice
+    }
+    (plan.create, plan.update) = (plan.create.map(stamped), plan.update.map(stamped))
+    return plan
+  }
+
+  /// The earliest change of readiness that a plan publishes; kube-proxy measures its delay from then.
+  private static func triggerTime(of plan: EndpointSlices, after slices: [Value], _ pods: [PodView]) -> Timestamp? {
+    func serving(in slices: [Value]) -> Set<String> {
+      let endpoints: [Value] = slices.flatMap { $0["endpoints"].elements }
+      return Set(endpoints.filter { $0["conditions"]["serving"] == true }.compactMap { $0["targetRef"]["uid"].string })
+    }
+    let touched: [String] = plan.update.map { AnyObjectView($0).name } + plan.delete
+    let changed: Set<String> = serving(in: plan.create + plan.update)
+      .symmetricDifference(serving(in: slices.filter { touched.contains(AnyObjectView($0).name) }))
+    return pods.filter { changed.contains($0.uid) }
+      .compactMap { $0.condition("Ready")?["lastTransitionTime"].timestamp }.min()
   }
 
   private static func endpoint(
-    _ service: ServiceView, _ pod: PodView, _ address: String, _ zone: (String) -> String?
+    _ service: ServiceView, _ pod: PodView, _ address: String, zone: String?, _ distribution: String?
   ) -> Value {
     let publishesAll = service.object["spec"]["publishNotReadyAddresses"] == true
     let isTerminating = pod.isBeingDeleted
@@ -94,8 +149,8 @@ struct EndpointSliceController: Sendable {
     }
     if !pod.nodeName.isEmpty {
       endpoint["nodeName"] = Value(pod.nodeName)
-      let distribution = service.object["spec"]["trafficDistribution"].string
-      if let zone = zone(pod.nodeName) {
+      let distribution: String? = endpoint["conditions"]["ready"] == true ? distribution : nil
+      if let zone {
         endpoint["zone"] = Value(zone)
         // Proxies of this zone are to take it before others.
         if ["PreferClose", "PreferSameZone", "PreferSameNode"].contains(distribution) {

@@ -45,8 +45,11 @@ struct EndpointSliceMirroringController: Sendable {
         .carryOut(key, slices, context, expectations)
       return
     }
-    try await decide(service, endpoints: endpoints, slices: slices)
-      .carryOut(key, slices, context, expectations)
+    let plan: EndpointSlices = decide(service, endpoints: endpoints, slices: slices)
+    if let message: String = plan.omission {
+      context.events.record(endpoints, .warning, reason: "TooManyAddressesToMirror", message: message)
+    }
+    try await plan.carryOut(key, slices, context, expectations)
   }
 
   /// What the mirroring slices of `endpoints` should become.
@@ -54,44 +57,57 @@ struct EndpointSliceMirroringController: Sendable {
     _ service: ServiceView, endpoints: Value, slices: [Value]
   ) -> EndpointSlices {
     let view = AnyObjectView(endpoints)
-    let isSkipped =
-      view.labels[skipLabel] == "true" || view.annotations[leaderKey] != .null
-      || view.isBeingDeleted
+    let isSkipped: Bool = view.labels[skipLabel] == "true" || view.annotations[leaderKey] != .null
     var groups: [EndpointSlices.Group] = []
-    for subset in isSkipped ? [] : endpoints["subsets"].elements {
-      let ports = subset["ports"].elements.map { port -> Value in
-        var port = port
-        port.setDefault("name", to: "")
-        port.setDefault("protocol", to: "TCP")
-        return port
-      }
-      var count = 0
-      for (list, isReady) in [("addresses", true), ("notReadyAddresses", false)] {
-        for address in subset[list].elements where count < addressesPerSubset {
-          count += 1
-          let text = address["ip"].string ?? ""
-          var endpoint: Value = [
-            "addresses": [Value(text)], "conditions": ["ready": Value(isReady)],
-          ]
-          for key in ["hostname", "nodeName", "targetRef"] where !address[key].isEmpty {
-            endpoint[key] = address[key]
-          }
-          let type = IPAddress.isV6(text) ? "IPv6" : "IPv4"
-          if let index = groups.firstIndex(where: { $0.ports == ports && $0.addressType == type }) {
-            groups[index].endpoints.append(endpoint)
-          } else {
-            groups.append(
-              EndpointSlices.Group(addressType: type, ports: ports, endpoints: [endpoint]))
-          }
-        }
+    let given: [EndpointSubset] = isSkipped ? [] : endpoints["subsets"].elements.map(normalized)
+    let omitted: Int = given.reduce(0) { $0 + max(0, $1.count - addressesPerSubset) }
+    for subset in EndpointSubset.packed(given.flatMap { EndpointSubset.truncated([$0], to: addressesPerSubset) }) {
+      let all: [Value] =
+        subset.ready.map { endpoint($0, isReady: true) } + subset.unready.map { endpoint($0, isReady: false) }
+      for type in ["IPv4", "IPv6"] {
+        let own: [Value] = all.filter { IPAddress.isV6($0["addresses"][0].string ?? "") == (type == "IPv6") }
+        groups.append(EndpointSlices.Group(addressType: type, ports: subset.ports, endpoints: own))
       }
     }
     var annotations: Value = view.annotations.isNull ? [:] : view.annotations
     for key in ownAnnotations { annotations.remove(key) }
-    return EndpointSlices.plan(
+    var plan: EndpointSlices = EndpointSlices.plan(
       groups, slices: slices,
       blank: EndpointSlices.blank(
         service, owner: endpoints, kind: "Endpoints", view.labels.isNull ? [:] : view.labels, manager,
-        annotations: annotations))
+        annotations: annotations),
+      capacity: addressesPerSubset, isOwnerDeleted: view.isBeingDeleted)
+    if omitted > 0 {
+      plan.omission = """
+        A max of \(addressesPerSubset) addresses can be mirrored to EndpointSlices per Endpoints subset. \
+        \(omitted) addresses were skipped
+        """
+    }
+    return plan
+  }
+
+  /// A subset with its ports and addresses spelled as in a slice.
+  private static func normalized(_ subset: Value) -> EndpointSubset {
+    func addresses(_ list: String) -> [Value] {
+      var result: [Value] = []
+      for var address in subset[list].elements {
+        guard let text: String = address["ip"].string.flatMap(ServiceEndpoints.canonical) else { continue }
+        address["ip"] = Value(text)
+        result.append(address)
+      }
+      return result
+    }
+    var ports: [Value] = subset["ports"].elements
+    for index in ports.indices {
+      ports[index].setDefault("name", to: "")
+      ports[index].setDefault("protocol", to: "TCP")
+    }
+    return EndpointSubset(ports: ports, ready: addresses("addresses"), unready: addresses("notReadyAddresses"))
+  }
+
+  private static func endpoint(_ address: Value, isReady: Bool) -> Value {
+    var endpoint: Value = ["addresses": [address["ip"]], "conditions": ["ready": Value(isReady)]]
+    for key in ["hostname", "nodeName", "targetRef"] where !address[key].isEmpty { endpoint[key] = address[key] }
+    return endpoint
   }
 }

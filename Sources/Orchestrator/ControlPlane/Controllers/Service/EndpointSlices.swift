@@ -2,12 +2,16 @@ import KubeAPI
 
 /// Spreads endpoints over EndpointSlices.
 ///
-/// A slice holds at most 100 endpoints that share their ports, so that a change of one pod costs a small
+/// A slice of pods holds at most 100 endpoints that share their ports, so that a change of one pod costs a small
 /// write. What is there is changed as little as possible: an endpoint stays in the slice that it is in.
 struct EndpointSlices: Equatable {
   var create: [Value] = []
   var update: [Value] = []
   var delete: [String] = []
+  /// Why endpoints were left out, for an event.
+  var omission: String?
+  /// What became of the annotation for automatic hints, for each address family.
+  var hinting: [ZoneHints.Outcome] = []
 
   static let serviceLabel = "kubernetes.io/service-name"
   static let managerLabel = "endpointslice.kubernetes.io/managed-by"
@@ -55,87 +59,118 @@ struct EndpointSlices: Equatable {
   ///   - slices: those that there are.
   ///   - blank: a new slice without endpoints and ports.
   ///   - emptyTypes: the address types that keep an empty slice where they have no endpoint.
+  ///   - isOwnerDeleted: whether the owner is terminating. Its slices stay current, but a new one would hold up a
+  ///     foreground deletion.
   static func plan(
-    _ groups: [Group], slices: [Value], blank: Value, emptyTypes: [String] = []
+    _ groups: [Group], slices: [Value], blank: Value, emptyTypes: [String] = [], capacity: Int = endpointsPerSlice,
+    isOwnerDeleted: Bool
   ) -> EndpointSlices {
     var plan = EndpointSlices()
     var groups = groups.filter { !$0.endpoints.isEmpty }
     for type in emptyTypes where !groups.contains(where: { $0.addressType == type }) {
       groups.append(Group(addressType: type, ports: [], endpoints: []))
     }
-    var left = slices.filter { !AnyObjectView($0).isBeingDeleted }
-    for group in groups {
-      let isEmpty = group.endpoints.isEmpty
-      let own = left.filter {
-        $0["addressType"].string == group.addressType
-          && (isEmpty || $0["ports"].elements == group.ports)
+    // The garbage collector is about to take the slices of an earlier owner with this name, so they are replaced.
+    let owner: Value = blank["metadata"]["ownerReferences"][0]["uid"]
+    var spare: [Value] = []
+    for slice in slices where !AnyObjectView(slice).isBeingDeleted {
+      if slice["metadata"]["ownerReferences"].elements.contains(where: { $0["uid"] == owner }) {
+        spare.append(slice)
+      } else if !isOwnerDeleted {
+        plan.delete.append(AnyObjectView(slice).name)
       }
-      // Only one slice stays for a group without endpoints; it serves the first that come.
-      let kept =
-        isEmpty
-        ? Array(own.prefix(1))
-        : own.isEmpty
-          ? Array(
-            left.filter {
-              $0["addressType"].string == group.addressType && $0["endpoints"].isEmpty
-            }.prefix(1)) : own
-      left.removeAll { slice in
-        kept.contains { AnyObjectView($0).name == AnyObjectView(slice).name }
-      }
-      plan.fill(group, kept, blank)
     }
-    plan.delete += left.map { AnyObjectView($0).name }
+    var unplaced: [Group] = []
+    for group in groups {
+      let own: [Value] = spare.filter(group.matches)
+      spare.removeAll(where: group.matches)
+      if group.endpoints.isEmpty { unplaced.append(group) }
+      for (index, endpoints) in distribute(group.endpoints, over: own, capacity).enumerated() {
+        let part: Group = Group(addressType: group.addressType, ports: group.ports, endpoints: endpoints)
+        if index >= own.count {
+          unplaced.append(part)
+        } else if endpoints.isEmpty {
+          spare.append(own[index])
+        } else {
+          plan.rewrite(own[index], as: part, blank)
+        }
+      }
+    }
+    // Rewriting a spare slice is one write instead of two, and proxies see a change of ports in one step.
+    for part in unplaced {
+      if let index: Int = spare.firstIndex(where: { $0["addressType"].string == part.addressType }) {
+        plan.rewrite(spare.remove(at: index), as: part, blank)
+      } else if !isOwnerDeleted {
+        plan.create.append(part.written(into: blank, blank))
+      }
+    }
+    plan.delete += spare.map { AnyObjectView($0).name }
     return plan
   }
 
-  /// Identity of an endpoint: what it stands for, or where it is.
-  private static func identity(_ endpoint: Value) -> String {
-    endpoint["targetRef"]["uid"].string ?? endpoint["addresses"].jsonString
+  /// Hand-written endpoints may share an address or a target, so only both together identify one.
+  private struct Identity: Hashable {
+    var address: String?
+    var target: String?
+
+    init(_ endpoint: Value) {
+      address = endpoint["addresses"].elements.first?.string
+      target = endpoint["targetRef"]["uid"].string
+    }
   }
 
-  private mutating func fill(_ group: Group, _ slices: [Value], _ blank: Value) {
-    var wanted: [String: Value] = [:]
-    for endpoint in group.endpoints { wanted[Self.identity(endpoint)] = endpoint }
+  /// The endpoints of each of `slices`, followed by those of new slices.
+  ///
+  /// Every write goes to every node, so few writes count for more than full slices: new endpoints first join slices
+  /// that change anyway, and another slice is touched only if that saves a new one.
+  private static func distribute(_ endpoints: [Value], over slices: [Value], _ capacity: Int) -> [[Value]] {
+    var wanted: [Identity: Value] = Dictionary(endpoints.map { (Identity($0), $0) }) { first, _ in first }
     var contents: [[Value]] = slices.map { slice in
-      slice["endpoints"].elements.compactMap { wanted.removeValue(forKey: Self.identity($0)) }
+      slice["endpoints"].elements.compactMap { wanted.removeValue(forKey: Identity($0)) }
     }
-    var rest = group.endpoints.filter { wanted[Self.identity($0)] != nil }
-    // The fullest slices with room first.
-    for index in contents.indices.sorted(by: { contents[$0].count > contents[$1].count }) {
-      let room = max(0, Self.endpointsPerSlice - contents[index].count)
-      // A slice that would be empty stays only if it is needed.
+    if wanted.isEmpty { return contents }
+    var rest: ArraySlice<Value> = endpoints.compactMap { wanted.removeValue(forKey: Identity($0)) }[...]
+    func fill(_ index: Int) {
+      let room: Int = max(0, capacity - contents[index].count)
       contents[index] += rest.prefix(room)
-      rest.removeFirst(min(room, rest.count))
+      rest = rest.dropFirst(room)
     }
-    let keepsEmpty = group.endpoints.isEmpty
-    let annotations = blank["metadata"]["annotations"]
-    for (slice, endpoints) in zip(slices, contents) {
-      if endpoints.isEmpty, !keepsEmpty {
-        delete.append(AnyObjectView(slice).name)
-        continue
-      }
-      var changed = slice
-      changed["endpoints"] = .array(endpoints)
-      changed["ports"] = .array(group.ports)
-      changed["metadata"]["labels"] = blank["metadata"]["labels"]
-      if !annotations.isNull { changed["metadata"]["annotations"] = annotations.isEmpty ? .null : annotations }
-      if changed["endpoints"] != .array(slice["endpoints"].elements)
-        || changed["ports"] != .array(slice["ports"].elements)
-        || changed["metadata"]["labels"] != slice["metadata"]["labels"]
-        || changed["metadata"]["annotations"] != slice["metadata"]["annotations"]
-      {
-        update.append(changed)
-      }
+    let fullestFirst: [Int] = contents.indices.sorted { contents[$0].count > contents[$1].count }
+    for index in fullestFirst where contents[index] != slices[index]["endpoints"].elements { fill(index) }
+    while !rest.isEmpty {
+      let roomy: Int? = fullestFirst.first { contents[$0].count + rest.count <= capacity }
+      if roomy == nil { contents.append([]) }
+      fill(roomy ?? contents.count - 1)
     }
-    let earlier = create.count
-    while !rest.isEmpty || keepsEmpty && slices.isEmpty && create.count == earlier {
-      var slice = blank
-      if annotations.isEmpty { slice["metadata"].remove("annotations") }
-      slice["addressType"] = Value(group.addressType)
-      slice["endpoints"] = .array(Array(rest.prefix(Self.endpointsPerSlice)))
-      slice["ports"] = .array(group.ports)
-      create.append(slice)
-      rest.removeFirst(min(Self.endpointsPerSlice, rest.count))
+    return contents
+  }
+
+  private mutating func rewrite(_ slice: Value, as group: Group, _ blank: Value) {
+    let changed: Value = group.written(into: slice, blank)
+    if group.endpoints != slice["endpoints"].elements || !group.matches(slice)
+      || ["labels", "annotations"].contains(where: { changed["metadata"][$0] != slice["metadata"][$0] })
+    {
+      update.append(changed)
     }
+  }
+}
+
+extension EndpointSlices.Group {
+  /// Whether a slice has this address type and these ports, in any order.
+  fileprivate func matches(_ slice: Value) -> Bool {
+    let theirs: [Value] = slice["ports"].elements
+    return slice["addressType"].string == addressType && theirs.count == ports.count
+      && (theirs == ports || ports.allSatisfy(theirs.contains))
+  }
+
+  fileprivate func written(into slice: Value, _ blank: Value) -> Value {
+    var slice: Value = slice
+    slice["addressType"] = Value(addressType)
+    slice["endpoints"] = .array(endpoints)
+    slice["ports"] = .array(ports)
+    slice["metadata"]["labels"] = blank["metadata"]["labels"]
+    let annotations: Value = blank["metadata"]["annotations"]
+    if !annotations.isNull { slice["metadata"]["annotations"] = annotations.isEmpty ? .null : annotations }
+    return slice
   }
 }

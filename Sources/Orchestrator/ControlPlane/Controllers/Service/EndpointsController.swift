@@ -37,7 +37,7 @@ struct EndpointsController: Sendable {
     let current = context.informer(.endpoints).get(key)
     guard let object = context.informer(.services).get(key) else {
       // Endpoints have no owner: they go with their Service. Some never had one, and stay.
-      if let current, deleted.contains(key) || AnyObjectView(current).annotations[managedKey] != nil,
+      if let current, deleted.contains(key) || isManaged(AnyObjectView(current)),
         // A user may have made both again.
         try await context.findCurrent(.services, namespace: key.namespace, name: key.name) == nil
       {
@@ -59,11 +59,26 @@ struct EndpointsController: Sendable {
       } else {
         try await context.client.update(.endpoints, wanted)
       }
-    } catch let error as StatusError where error.isTerminating {}
+    } catch let error as StatusError where error.isTerminating {
+      return
+    } catch let error as StatusError where ![404, 409].contains(error.code) {
+      let (reason, action): (String, String) =
+        current == nil
+        ? ("FailedToCreateEndpoint", "create endpoint for service") : ("FailedToUpdateEndpoint", "update endpoint")
+      context.events.record(wanted, .warning, reason: reason, message: "Failed to \(action) \(key): \(error.message)")
+      throw error
+    }
   }
 
   /// Marks Endpoints that follow a selector.
   static let managedKey = "endpoints.kubernetes.io/last-change-trigger-time"
+  private static let managerLabel: String = "endpoints.kubernetes.io/managed-by"
+  private static let manager: Value = "endpoint-controller"
+
+  /// Earlier releases wrote only the annotation, and kube-controller-manager sometimes writes only the label.
+  private static func isManaged(_ endpoints: AnyObjectView) -> Bool {
+    endpoints.annotations.has(managedKey) || endpoints.labels[managerLabel] == manager
+  }
 
   /// The Endpoints to write; nil if those that there are are right.
   ///
@@ -72,8 +87,7 @@ struct EndpointsController: Sendable {
     // Only EndpointSlices have the second family.
     let isV6 = ServiceEndpoints.families(service)[0] == "IPv6"
     let publishesAll = service.object["spec"]["publishNotReadyAddresses"] == true
-    var subsets: [(ports: [Value], ready: [Value], unready: [Value])] = []
-    var count = 0
+    var subsets: [EndpointSubset] = []
     var newest: Timestamp?
     for pod in ServiceEndpoints.candidates(service, pods)
     where publishesAll || !pod.isBeingDeleted {
@@ -82,8 +96,6 @@ struct EndpointsController: Sendable {
       var ports = ServiceEndpoints.ports(service, pod)
       if ports.isEmpty, !service.ports.isEmpty { continue }
       for index in ports.indices where ports[index]["name"].isEmpty { ports[index].remove("name") }
-      count += 1
-      if count > capacity { continue }
       var entry: Value = ["ip": Value(address), "targetRef": ServiceEndpoints.target(pod)]
       if !pod.nodeName.isEmpty { entry["nodeName"] = Value(pod.nodeName) }
       if let name = ServiceEndpoints.hostname(service, pod) { entry["hostname"] = Value(name) }
@@ -93,7 +105,7 @@ struct EndpointsController: Sendable {
       if let known = subsets.firstIndex(where: { $0.ports == ports }) {
         index = known
       } else {
-        subsets.append((ports, [], []))
+        subsets.append(EndpointSubset(ports: ports))
         index = subsets.count - 1
       }
       if publishesAll || pod.isReady {
@@ -102,29 +114,23 @@ struct EndpointsController: Sendable {
         subsets[index].unready.append(entry)
       }
     }
-    let value: [Value] = subsets.map { subset in
-      var result: Value = [:]
-      for (name, addresses) in [
-        ("addresses", subset.ready), ("notReadyAddresses", subset.unready),
-      ] where !addresses.isEmpty {
-        result[name] = .array(
-          addresses.sorted { ($0["ip"].string ?? "") < ($1["ip"].string ?? "") })
-      }
-      if !subset.ports.isEmpty { result["ports"] = .array(subset.ports) }
-      return result
-    }
-    return object(
-      service, subsets: value, isTruncated: count > capacity, changed: newest, current)
+    subsets = EndpointSubset.packed(subsets)
+    let isTruncated: Bool = subsets.reduce(0) { $0 + $1.count } > capacity
+    if isTruncated { subsets = EndpointSubset.truncated(subsets, to: capacity) }
+    return object(service, subsets: subsets.map(\.value), isTruncated: isTruncated, changed: newest, current)
   }
 
   private static func object(
     _ service: ServiceView, subsets: [Value], isTruncated: Bool, changed: Timestamp?,
     _ current: Value?
   ) -> Value? {
-    let labels: Value = ServiceEndpoints.labels(service)
+    var labels: Value = ServiceEndpoints.labels(service)
+    labels[managerLabel] = manager
     let note: Value = isTruncated ? "truncated" : .null
-    if let current, current["subsets"].elements == subsets,
-      AnyObjectView(current).labels == (labels.isEmpty ? .null : labels),
+    // The manager's label alone is no reason to write, or an upgrade would rewrite all Endpoints at once.
+    var present: Value = current?["metadata"]["labels"] ?? .null
+    present.setDefault(managerLabel, to: manager)
+    if let current, current["subsets"].elements == subsets, present == labels,
       AnyObjectView(current).annotations[overCapacityKey] == note
     {
       return nil
@@ -134,7 +140,7 @@ struct EndpointsController: Sendable {
         "kind": "Endpoints", "apiVersion": "v1",
         "metadata": ["name": Value(service.name), "namespace": Value(service.namespace)],
       ]
-    object["metadata"]["labels"] = labels.isEmpty ? .null : labels
+    object["metadata"]["labels"] = labels
     object["metadata"]["annotations"][managedKey] = Value(
       changed ?? service.creationTime ?? .distantPast)
     object["metadata"]["annotations"][overCapacityKey] = note

@@ -194,7 +194,8 @@ struct LoadBalancerPlan {
     var nodes = nodes
     if service.object["spec"]["externalTrafficPolicy"] == "Local" {
       // Keep only the nodes with a ready endpoint. The other nodes drop external traffic.
-      let ready = slices(service.key).flatMap { $0["endpoints"].elements }.filter { $0["conditions"]["ready"] != false }
+      let ready = slices(service.key).filter { !$0["ports"].isEmpty }.flatMap { $0["endpoints"].elements }
+        .filter { $0["conditions"]["ready"] != false }
       let hosts = Set(ready.compactMap { $0["nodeName"].string })
       nodes = nodes.filter { hosts.contains($0.name) }
     }

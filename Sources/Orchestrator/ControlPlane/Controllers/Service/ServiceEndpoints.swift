@@ -7,7 +7,7 @@ import Primitives
 enum ServiceEndpoints {
   /// Whether a Service's endpoints are found by its selector, not written by hand.
   static func areFollowed(_ service: ServiceView) -> Bool {
-    !service.selector.isEmpty && service.type != "ExternalName" && !service.isBeingDeleted
+    !service.selector.isEmpty && service.type != "ExternalName"
   }
 
   /// Pods that may be endpoints: those with an address in which something still runs.
@@ -22,7 +22,15 @@ enum ServiceEndpoints {
   static func addresses(of pod: PodView) -> [String] {
     let all = pod.object["status"]["podIPs"].elements.compactMap { $0["ip"].string }
     let first = pod.object["status"]["podIP"].string ?? ""
-    return (all.isEmpty ? [first] : all).filter { IPAddress.isValid($0) }
+    return (all.isEmpty ? [first] : all).compactMap(canonical)
+  }
+
+  /// The only spelling of an address that an EndpointSlice accepts; nil for other text.
+  static func canonical(_ text: String) -> String? {
+    if IPAddress.isV4(text) { return text }
+    guard let address: IPAddress = IPAddress(text) else { return nil }
+    let isMapped: Bool = address.number >> 32 == 0xFFFF
+    return (isMapped ? IPAddress(address.number & 0xFFFF_FFFF, isV6: false) : address).description
   }
 
   /// What Endpoints and slices inherit. Proxies skip those that are labelled as headless, so no other service passes that on.

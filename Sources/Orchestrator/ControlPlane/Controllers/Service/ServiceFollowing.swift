@@ -21,11 +21,23 @@ extension ControllerContext {
   /// Hands over the key of the Service whenever one of the slices that `manager` keeps for it changes.
   func followSlices(of manager: String, _ enqueue: @escaping @Sendable (ObjectKey) -> Void) {
     informer(.endpointSlices).addHandler { change in
-      let slice = AnyObjectView(change.object)
-      guard slice.labels[EndpointSlices.managerLabel].string == manager,
-        let name = slice.labels[EndpointSlices.serviceLabel].string
-      else { return }
-      enqueue(ObjectKey(namespace: slice.namespace, name: name))
+      // A slice whose labels change may leave a Service, which then needs a new one.
+      for slice in change.versions.map(AnyObjectView.init)
+      where slice.labels[EndpointSlices.managerLabel].string == manager {
+        guard let name = slice.labels[EndpointSlices.serviceLabel].string else { continue }
+        enqueue(ObjectKey(namespace: slice.namespace, name: name))
+      }
+    }
+  }
+
+  /// Queues the Services with pods on a node that has appeared or changed its zone.
+  func followNodesOfServices(_ queue: WorkQueue<ObjectKey>) {
+    informer(.nodes).addHandler { [self] change in
+      let zones: [String?] = change.versions.map { ZoneHints.zone(of: NodeView($0)) }
+      guard !change.isDeletion, zones.count == 1 || zones[0] != zones[1] else { return }
+      for pod in informer(.pods).unordered(index: Self.byNode, NodeView(change.object).name) {
+        for key in affectedServices(by: .added(pod)) { queue.add(key, after: Self.batchTime) }
+      }
     }
   }
 
