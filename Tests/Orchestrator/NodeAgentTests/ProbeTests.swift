@@ -98,6 +98,42 @@ import Testing
     #expect(HandlerRunner.requestTarget(expected) == expected)
   }
 
+  @Test func `a response counts once its body, or the first 10 KiB, has come`() async throws {
+    let cases: [(String, ProbeTracker.Outcome, Int)] = [
+      ("200 OK\r\nContent-Length: 9\r\n\r\nshort", .unknown("unexpected EOF"), 3),
+      ("200 OK\r\nContent-Length: 99999\r\n\r\n" + String(repeating: "x", count: 11_000), .success, 1),
+      ("304 Same\r\n\r\n", .warning("Probe terminated redirects, Response body: "), 1),
+    ]
+    for (response, expected, requests) in cases {
+      let server = try RudeServer(.answers("HTTP/1.1 \(response)"))
+      let found = try await outcome(["httpGet": ["port": Value(server.port)], "timeoutSeconds": 20])
+      #expect((found, server.visitors) == (expected, requests))
+    }
+  }
+
+  @Test func `only a program that ran can fail a probe`() async throws {
+    let settings = try #require(ProbeSettings(["exec": ["command": ["a", "b"]]], ports: []))
+    let cases: [(Result<ExecEnd, ExecTimeout>, ProbeTracker.Outcome)] = [
+      (.success(.exited(0)), .success), (.success(.exited(127)), .failure("")),
+      (.success(.failed("not found")), .unknown("not found")),
+      (.failure(ExecTimeout()), .failure("command timed out: \"a b\" timed out after 1s")),
+    ]
+    for (end, expected) in cases {
+      let runner = HandlerRunner(runtime: NoRuntime(execution: { try end.get() }))
+      #expect(await runner.probe(settings, ContainerID(rawValue: "c"), address: nil) == expected)
+    }
+  }
+
+  @Test func `a hook falls back from HTTPS to HTTP, and a probe doesn't`() async throws {
+    let server = try RudeServer(.answers("HTTP/1.1 200 OK\r\n\r\n"))
+    let get: Value = ["httpGet": ["scheme": "HTTPS", "port": Value(server.port)], "timeoutSeconds": 20]
+    let hook = try #require(ContainerHandler(get, ports: []))
+    let warning = try await HandlerRunner(runtime: NoRuntime()).hook(hook, ContainerID(rawValue: "c"), address: nil)
+    #expect(warning?.reason == "LifecycleHTTPFallback")
+    let found = try await outcome(get)
+    #expect(found == .failure("Get \"https://\(server.endpoint)/\": http: server gave HTTP response to HTTPS client"))
+  }
+
   @Test func `nobody listens`() async throws {
     #expect(
       try await outcome(["httpGet": ["port": "web"]])
@@ -111,7 +147,7 @@ import Testing
         == .unknown("couldn't find port: none"))
     #expect(
       try await outcome(["grpc": ["port": 1]])
-        == .failure("timeout: failed to connect service \"127.0.0.1:1\" within 1s"))
+        == .failure("timeout: failed to connect service \"127.0.0.1:1\" within 1s: context deadline exceeded"))
   }
 
   @Test func `a hook has done its part with any answer, at the end of all redirects`() async throws {
@@ -156,6 +192,7 @@ struct NoRuntime: ContainerRuntime {
   private struct Unused: Error {}
   /// What a connection to any port leads to.
   var connection: @Sendable () async throws -> ByteStream = { throw Unused() }
+  var execution: @Sendable () throws -> ExecEnd = { throw Unused() }
   let version = "none"
   var events: AsyncStream<RuntimeEvent> { AsyncStream { $0.finish() } }
   func runPodSandbox(_: SandboxConfiguration) async throws -> SandboxID { throw Unused() }
@@ -171,7 +208,7 @@ struct NoRuntime: ContainerRuntime {
   func streams(of _: ContainerID, _: ExecRequest) async throws -> any RunningCommand { throw Unused() }
   func run(
     _: [String], in _: ContainerID, timeout _: Duration, outputLimit _: Int
-  ) async throws -> (end: ExecEnd, output: [UInt8]) { throw Unused() }
+  ) async throws -> (end: ExecEnd, output: [UInt8]) { (try execution(), []) }
   func connect(to _: SandboxID, port: UInt16) async throws -> ByteStream { try await connection() }
   func pods() -> [SandboxStatus] { [] }
   func pods(uid: String) -> [SandboxStatus] { [] }

@@ -40,6 +40,7 @@ private final class PythonHealthServer {
     import grpc, sys
     from concurrent import futures
     def check(request, context):
+        assert dict(context.invocation_metadata())["user-agent"].startswith("kube-probe/")
         service = request[2:].decode()
         if service == "": return b"\\x08\\x01"
         if service == "down": return b"\\x08\\x02"

@@ -1,4 +1,5 @@
 import HTTP2
+import HostEnvironment
 import NIOCore
 import NIOPosix
 
@@ -13,35 +14,43 @@ final class GRPCHealthCheck: GRPCClientDelegate {
     case lost(String)
   }
 
+  private static let reconnectDelay: Duration = .seconds(1)
+
   private let service: String
+  private let headers: [HeaderField]
   private let promise: EventLoopPromise<Answer>
   private var answer: Int?
   private var isDone = false
 
-  private init(service: String, promise: EventLoopPromise<Answer>) {
+  private init(service: String, authority: String, userAgent: String, promise: EventLoopPromise<Answer>) {
     self.service = service
+    headers = [
+      HeaderField(":method", "POST"), HeaderField(":scheme", "http"),
+      HeaderField(":path", "/grpc.health.v1.Health/Check"), HeaderField(":authority", authority),
+      HeaderField("content-type", "application/grpc"), HeaderField("te", "trailers"),
+      HeaderField("user-agent", userAgent),
+    ]
     self.promise = promise
   }
 
   static func run(
-    host: String, port: Int, service: String, timeout: Duration
+    host: String, port: Int, service: String, userAgent: String, timeout: Duration
   ) async -> ProbeTracker.Outcome {
     let place = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     let seconds = timeout.components.seconds
-    let late = "timeout: failed to connect service \"\(place)\" within \(seconds)s"
+    let late = "timeout: failed to connect service \"\(place)\" within \(seconds)s: context deadline exceeded"
+    let deadline: MonotonicTime = .now + timeout
     do {
-      let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-        .channelOption(.autoRead, value: false)
-        .connectTimeout(TimeAmount(timeout)).connect(host: host, port: port).get()
+      let channel = try await connect(host, port, until: deadline)
       defer { channel.close(promise: nil) }
       let promise = channel.eventLoop.makePromise(of: Answer.self)
-      let timer = channel.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
-        promise.succeed(.lost(late))
+      let timer = channel.eventLoop.scheduleTask(in: TimeAmount(deadline - .now)) {
+        promise.succeed(.failed(GRPCStatus(.deadlineExceeded, "")))
       }
       defer { timer.cancel() }
       // Bound to the channel's life: the connection holds its delegate weakly.
       let check = try await channel.eventLoop.submit {
-        let check = GRPCHealthCheck(service: service, promise: promise)
+        let check = GRPCHealthCheck(service: service, authority: place, userAgent: userAgent, promise: promise)
         let client = GRPCClientConnection(
           authority: place, delegate: check, maxMessageSize: 4_096)
         try channel.pipeline.syncOperations.addHandler(client.makeHandler())
@@ -70,6 +79,20 @@ final class GRPCHealthCheck: GRPCClientDelegate {
     }
   }
 
+  /// Tries again while there is time, as gRPC clients do.
+  private static func connect(_ host: String, _ port: Int, until deadline: MonotonicTime) async throws -> any Channel {
+    while true {
+      do {
+        return try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+          .channelOption(.autoRead, value: false)
+          .connectTimeout(TimeAmount(deadline - .now)).connect(host: host, port: port).get()
+      } catch {
+        guard .now + reconnectDelay < deadline else { throw error }
+        try await Task.pause(for: reconnectDelay)
+      }
+    }
+  }
+
   private func finish(_ answer: Answer) {
     if isDone { return }
     isDone = true
@@ -89,7 +112,7 @@ final class GRPCHealthCheck: GRPCClientDelegate {
       message.append(UInt8(count))
       message += name
     }
-    let template = client.makeTemplate(path: "/grpc.health.v1.Health/Check")
+    let template = HeaderTemplate(headers)
     let stream = message.withUnsafeBytes { client.call(template, $0, tag: 1) }
     if stream == nil { return finish(.lost("the server accepts no RPCs")) }
     client.flush()

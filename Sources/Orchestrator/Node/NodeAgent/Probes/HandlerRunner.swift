@@ -7,9 +7,7 @@ import KubeClient
 import Linux
 import NIOCore
 import NIOPosix
-import NIOSSL
 import Primitives
-import TLSTrust
 
 /// Carries probes and lifecycle hooks out: runs a program, asks over HTTP or gRPC, connects.
 ///
@@ -18,10 +16,9 @@ struct HandlerRunner: Sendable {
   enum Limits {
     /// The part of an answer or of a program's output that a message quotes, in bytes.
     static let outputBytes = 10 << 10
-    static let redirects = 10
-    /// How long a hook waits for a connection. The answer to its request takes as long as it takes.
-    static let hookConnection = Duration.seconds(10)
-    /// What "as long as it takes" means to a clock.
+    /// How often a probe is tried before it counts as one that can't be carried out.
+    static let attempts: Int = 3
+    /// Kubernetes gives a hook no timeout. This one only keeps the wait finite.
     static let hook = Duration.seconds(24 * 3_600)
   }
 
@@ -31,7 +28,19 @@ struct HandlerRunner: Sendable {
 
   // MARK: Probes
 
+  private var probeAgent: String { "kube-probe/\(version())" }
+
   func probe(
+    _ settings: ProbeSettings, _ container: ContainerID, address: String?
+  ) async -> ProbeTracker.Outcome {
+    for _ in 1..<Limits.attempts {
+      let outcome: ProbeTracker.Outcome = await attempt(settings, container, address: address)
+      guard case .unknown = outcome, !Task.isCancelled else { return outcome }
+    }
+    return await attempt(settings, container, address: address)
+  }
+
+  private func attempt(
     _ settings: ProbeSettings, _ container: ContainerID, address: String?
   ) async -> ProbeTracker.Outcome {
     let timeout = Duration.seconds(settings.timeoutSeconds)
@@ -39,13 +48,13 @@ struct HandlerRunner: Sendable {
     case .execute(let command): return await execute(command, container, timeout)
     case .http(let get):
       guard let port = get.port.number else { return Self.noPort(get.port) }
-      return await http(get, host: get.host ?? address ?? "127.0.0.1", port: port, timeout)
+      return await http(get, address: address ?? "127.0.0.1", port: port, timeout)
     case .connect(let host, let port):
       guard let number = port.number else { return Self.noPort(port) }
       return await connect(host ?? address ?? "127.0.0.1", number, timeout)
     case .grpc(let port, let service):
       return await GRPCHealthCheck.run(
-        host: address ?? "127.0.0.1", port: port, service: service, timeout: timeout)
+        host: address ?? "127.0.0.1", port: port, service: service, userAgent: probeAgent, timeout: timeout)
     case .sleep: return .unknown("probes do not support the sleep action")
     }
   }
@@ -63,78 +72,40 @@ struct HandlerRunner: Sendable {
       switch end {
       case .exited(0): return .success
       case .exited: return .failure(String(decoding: output, as: UTF8.self))
-      case .failed(let message): return .failure(message)
+      // A program that didn't start says nothing about the container's health.
+      case .failed(let message): return .unknown(message)
       }
     } catch is ExecTimeout {
-      return .failure("command \"\(command.joined(separator: " "))\" timed out")
+      let line: String = command.joined(separator: " ")
+      return .failure("command timed out: \"\(line)\" timed out after \(timeout.components.seconds)s")
     } catch {
       return .unknown("\(error)")
     }
   }
 
   private func http(
-    _ get: ContainerHandler.HTTPGet, host: String, port: Int, _ timeout: Duration
+    _ get: ContainerHandler.HTTPGet, address: String, port: Int, _ timeout: Duration
   ) async -> ProbeTracker.Outcome {
-    var target = HTTPTarget(isSecure: get.isSecure, host: host, port: port, path: Self.requestTarget(get.path))
-    let deadline = MonotonicTime.now + timeout
-    for _ in 0...Limits.redirects {
-      do {
-        let answer = try await self.answer(
-          target, get.headers, timeout: deadline - MonotonicTime.now)
-        if (300..<400).contains(answer.status), let location = answer.location {
-          // Elsewhere is not the container's affair; that it sent us there is an answer.
-          guard let next = target.following(location), next.host == host else {
-            return .warning("Probe terminated redirects, Response body: \(answer.text)")
-          }
-          target = next
-          continue
-        }
-        return (200..<400).contains(answer.status)
-          ? .success : .failure("HTTP probe failed with statuscode: \(answer.status)")
-      } catch {
-        return .failure("Get \"\(target)\": \(Self.words(error, host: target.host, port: target.port))")
+    var request = HTTPHandlerRequest(get, address: address, port: port, userAgent: probeAgent)
+    let deadline: MonotonicTime = .now + timeout
+    let response: IncomingResponse
+    do {
+      response = try await request.send(until: deadline)
+    } catch {
+      let target: HTTPTarget = request.target
+      return .failure("Get \"\(target)\": \(Self.words(error, host: target.host, port: target.port))")
+    }
+    do {
+      guard let body = try await HTTPHandlerRequest.body(of: response, limit: Limits.outputBytes, until: deadline)
+      else { return .unknown("context deadline exceeded (Client.Timeout or context cancellation while reading body)") }
+      switch response.status {
+      case 200..<300: return .success
+      case 300..<400: return .warning("Probe terminated redirects, Response body: \(body)")
+      default: return .failure("HTTP probe failed with statuscode: \(response.status)")
       }
+    } catch {
+      return .unknown("unexpected EOF")
     }
-    return .failure("Get \"\(target)\": stopped after \(Limits.redirects) redirects")
-  }
-
-  private func answer(
-    _ target: HTTPTarget, _ headers: [ContainerHandler.Header], timeout: Duration
-  ) async throws -> (status: Int, location: String?, text: String) {
-    let response = try await ask(
-      target, headers, userAgent: "kube-probe/\(version())", connectTimeout: timeout, timeout: timeout)
-    let location = response.header("location")
-    // Only of a redirect does anybody read the text; one that doesn't end in time is left out.
-    let text = location == nil ? [] : await Self.text(of: response, timeout: timeout)
-    return (response.status, location, String(decoding: text, as: UTF8.self))
-  }
-
-  private func ask(
-    _ target: HTTPTarget, _ headers: [ContainerHandler.Header], userAgent: String, connectTimeout: Duration,
-    timeout: Duration
-  ) async throws -> IncomingResponse {
-    if let header = headers.first(where: { $0.value.utf8.contains { $0 < 0x20 && $0 != 0x09 } }) {
-      throw HookFailure(description: "net/http: invalid header field value for \"\(header.name)\"")
-    }
-    // A probe asks whether somebody answers, not who it is.
-    let tls: TLSConfiguration? = target.isSecure ? .client(verifies: false) : nil
-    var settings = HTTPConnectionPool.Settings(host: target.host, port: target.port, tls: tls)
-    settings.connectTimeout = TimeAmount(max(connectTimeout, .milliseconds(1)))
-    settings.idleConnections = 0
-    let pool = try HTTPConnectionPool(settings: settings)
-    var fields: [(name: String, value: String)] = headers.map { ($0.name, $0.value) }
-    func setDefault(_ name: String, _ value: String) {
-      if !fields.contains(where: { $0.name.lowercased() == name.lowercased() }) {
-        fields.append((name, value))
-      }
-    }
-    setDefault("User-Agent", userAgent)
-    setDefault("Accept", "*/*")
-    setDefault("Connection", "close")
-    return try await pool.send(
-      // A redirect's location may be unescaped, too.
-      OutgoingRequest(method: "GET", target: Self.requestTarget(target.path), headers: fields),
-      headTimeout: TimeAmount(max(timeout, .milliseconds(1))), isRepeatable: false)
   }
 
   /// A path and query as a request line may have them (RFC 3986). Escapes stay as they are, and a fragment is dropped.
@@ -153,11 +124,6 @@ struct HandlerRunner: Sendable {
       }
     }
     return target
-  }
-
-  /// The body of a response; empty if it is too long, or doesn't come in time.
-  private static func text(of response: IncomingResponse, timeout: Duration) async -> [UInt8] {
-    await within(timeout) { (try? await response.body.collect(limit: Limits.outputBytes)) ?? [] } ?? []
   }
 
   private func connect(
@@ -181,6 +147,7 @@ struct HandlerRunner: Sendable {
     if let error = error as? HTTPClientError, error.code == .timedOut {
       return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
     }
+    if isPlainHTTP(error) { return "http: server gave HTTP response to HTTPS client" }
     let attempt = error.firstCause(NIOConnectionError.self)?.connectionErrors.last?.error ?? error
     if let code = attempt.firstCause(IOError.self)?.errnoCode, [ECONNREFUSED, EHOSTUNREACH, ENETUNREACH].contains(code)
     {
@@ -191,6 +158,8 @@ struct HandlerRunner: Sendable {
     return "dial tcp \(place): \(text)"
   }
 
+  private static func isPlainHTTP(_ error: any Error) -> Bool { (error as? HTTPClientError)?.reason == .notTLS }
+
   // MARK: Hooks
 
   /// Why a hook failed.
@@ -199,13 +168,18 @@ struct HandlerRunner: Sendable {
   }
 
   /// Carries a lifecycle hook out; it takes as long as it takes, or until the task is cancelled.
-  func hook(_ handler: ContainerHandler, _ container: ContainerID, address: String?) async throws {
+  ///
+  /// - Returns: a warning about a hook that has succeeded.
+  @discardableResult
+  func hook(
+    _ handler: ContainerHandler, _ container: ContainerID, address: String?
+  ) async throws -> PodLifecycle.Announcement? {
     switch handler {
     case .execute(let command):
       let (end, output) = try await runtime.run(
         command, in: container, timeout: Limits.hook, outputLimit: Limits.outputBytes)
       switch end {
-      case .exited(0): return
+      case .exited(0): return nil
       case .exited(let code):
         let text = String(decoding: output, as: UTF8.self)
         throw HookFailure(
@@ -216,24 +190,36 @@ struct HandlerRunner: Sendable {
       guard let port = get.port.number else {
         throw HookFailure(description: "couldn't find port: \(get.port.text)")
       }
-      var target = HTTPTarget(
-        isSecure: get.isSecure, host: get.host ?? address ?? "127.0.0.1", port: port,
-        path: Self.requestTarget(get.path))
-      for _ in 0...Limits.redirects {
-        let response = try await ask(
-          target, get.headers, userAgent: "kube-lifecycle/\(version())", connectTimeout: Limits.hookConnection,
-          timeout: Limits.hook)
-        // Any answer will do, as in Kubernetes: the request has been made.
-        guard (300..<400).contains(response.status),
-          let next = response.header("location").flatMap({ target.following($0) }), next.host == target.host
-        else { return }
-        target = next
+      var request = HTTPHandlerRequest(
+        get, address: address ?? "127.0.0.1", port: port, userAgent: "kube-lifecycle/\(version())")
+      do {
+        try await complete(request)
+        return nil
+      } catch let error where Self.isPlainHTTP(error) {
+        // Kubernetes before 1.26 ignored a hook's scheme, so there are manifests with the wrong one.
+        request.dropTLS()
+        try await complete(request)
+        let server: String = request.target.authority
+        return PodLifecycle.Announcement(
+          isWarning: true, reason: "LifecycleHTTPFallback",
+          message: "request to HTTPS lifecycle hook \(server) got HTTP response, retry with HTTP succeeded",
+          container: "")
       }
-      throw HookFailure(description: "stopped after \(Limits.redirects) redirects")
     case .sleep(let seconds):
       try await Task.pause(until: MonotonicTime.after(seconds: max(0, seconds)))
+      return nil
     case .connect, .grpc:
       throw HookFailure(description: "unsupported handler type for a lifecycle hook")
     }
+  }
+
+  /// A hook succeeds with any status. It lasts until its body has ended, as a server may report its progress there.
+  private func complete(_ request: HTTPHandlerRequest) async throws {
+    var request: HTTPHandlerRequest = request
+    let deadline: MonotonicTime = .now + Limits.hook
+    let response: IncomingResponse = try await request.send(until: deadline)
+    if let length = Int(response.header("content-length") ?? ""), length > Limits.outputBytes { return }
+    _ = try? await HTTPHandlerRequest.body(of: response, limit: Limits.outputBytes, until: deadline)
+    try Task.checkCancellation()
   }
 }

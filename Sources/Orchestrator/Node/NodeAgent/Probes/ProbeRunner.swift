@@ -16,49 +16,71 @@ actor ProbeRunner {
     var name: String
     /// When the container started: the initial delay counts from there.
     var startedAt: Timestamp
+    /// When the sandbox was created: the period counts from there.
+    var podStartedAt: Timestamp
+    /// Whether this is the readiness probe of a container that isn't ready.
+    var awaitsReadiness: Bool
+  }
+  /// Takes a probe's outcome, and returns whether the container is ready after it.
+  typealias Report = @Sendable (Key, _ name: String, ProbeTracker.Outcome) async -> Bool
+
+  private struct Running {
+    let task: Task<Void, Never>
+    /// The wait for the next probe. Cancelling it leaves a probe that is under way alone.
+    var wait: Task<Void, any Error>?
+    var isExpedited: Bool = false
   }
 
   private let handlers: HandlerRunner
-  private let report: @Sendable (Key, _ name: String, ProbeTracker.Outcome) async -> Void
-  private var tasks: [Key: Task<Void, Never>] = [:]
+  private let report: Report
+  private var running: [Key: Running] = [:]
+  private var lastPodState: [Value] = []
 
-  init(
-    _ handlers: HandlerRunner,
-    report: @escaping @Sendable (Key, _ name: String, ProbeTracker.Outcome) async -> Void
-  ) {
+  init(_ handlers: HandlerRunner, report: @escaping Report) {
     self.handlers = handlers
     self.report = report
   }
 
   /// Makes the running probes these.
   ///
-  /// - Parameter address: the pod's.
-  func run(_ wanted: [Key: Wanted], address: String?) {
-    for (key, task) in tasks where wanted[key] == nil {
-      task.cancel()
-      tasks[key] = nil
+  /// - Parameters:
+  ///   - address: the pod's.
+  ///   - podState: values whose change has the unready containers probed at once.
+  func run(_ wanted: [Key: Wanted], address: String?, podState: [Value]) {
+    for (key, probe) in running where wanted[key] == nil {
+      probe.task.cancel()
+      probe.wait?.cancel()
+      running[key] = nil
     }
-    for (key, probe) in wanted where tasks[key] == nil {
-      tasks[key] = Task { [handlers, report] in
-        let begin = probe.startedAt.adding(.seconds(probe.settings.initialDelaySeconds))
-        // The clock may have been set back since the start.
-        let wait = min(begin.since(.wallClock()), .seconds(probe.settings.initialDelaySeconds))
-        if wait > .zero { try? await Task.pause(for: wait) }
-        var next = MonotonicTime.now
-        while !Task.isCancelled {
-          let outcome = await handlers.probe(probe.settings, key.container, address: address)
-          if Task.isCancelled { return }
-          await report(key, probe.name, outcome)
-          // A probe that took longer than its period is followed by the next at once, not by many.
-          next = max(next + .seconds(probe.settings.periodSeconds), .now)
-          try? await Task.pause(until: next)
-        }
+    for (key, probe) in wanted {
+      if running[key] == nil {
+        running[key] = Running(task: Task { await repeatProbe(key, probe, address: address) })
+      } else if probe.awaitsReadiness, podState != lastPodState {
+        running[key]?.isExpedited = true
+        running[key]?.wait?.cancel()
       }
     }
+    lastPodState = podState
   }
 
-  func stop() {
-    for task in tasks.values { task.cancel() }
-    tasks = [:]
+  func stop() { run([:], address: nil, podState: []) }
+
+  private func repeatProbe(_ key: Key, _ probe: Wanted, address: String?) async {
+    let (wallClock, origin) = (Timestamp.wallClock(), MonotonicTime.now)
+    var schedule = ProbeSchedule(
+      probe.settings, podAge: wallClock.since(probe.podStartedAt), containerAge: wallClock.since(probe.startedAt),
+      awaitsReadiness: probe.awaitsReadiness)
+    while !Task.isCancelled {
+      if running[key]?.isExpedited == true { schedule.expedite(at: .now - origin) }
+      let wait = Task { [due = origin + schedule.due] in try await Task.pause(until: due) }
+      running[key]?.isExpedited = false
+      running[key]?.wait = wait
+      guard case .success = await wait.result, !Task.isCancelled else { continue }
+      let outcome = await handlers.probe(probe.settings, key.container, address: address)
+      if Task.isCancelled { return }
+      let isReady: Bool = await report(key, probe.name, outcome)
+      schedule.probed(
+        at: .now - origin, isSuccess: outcome.isSuccess, awaitsReadiness: key.kind == .readiness && !isReady)
+    }
   }
 }

@@ -90,9 +90,15 @@ public struct ProbeSettings: Sendable, Equatable {
   /// How long the container may take to stop when this probe has failed; nil is the pod's own time.
   public var graceSeconds: Int64?
 
-  init?(_ value: Value, ports: [Value]) {
+  /// - Parameter variables: the container's `env`, for `$(NAME)` in a command.
+  init?(_ value: Value, ports: [Value], variables: [Value] = []) {
     guard !value.isNull, let handler = ContainerHandler(value, ports: ports) else { return nil }
     self.handler = handler
+    if case .execute(let command) = handler {
+      // As under a kubelet, a variable's last literal value counts, and one with `valueFrom` is empty.
+      let literals = variables.reversed().map { (name: $0["name"].string ?? "", value: $0["value"].string ?? "") }
+      self.handler = .execute(command.map { ContainerPreparation.expand($0, literals) })
+    }
     func atLeastOne(_ name: String, or fallback: Int64) -> Int64 {
       value[name].integer.flatMap { $0 > 0 ? $0 : nil } ?? fallback
     }

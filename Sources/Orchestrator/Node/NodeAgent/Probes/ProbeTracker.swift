@@ -18,6 +18,13 @@ struct ProbeTracker: Sendable {
     case failure(String)
     /// The probe itself could not be carried out; counts for nothing.
     case unknown(String)
+
+    var isSuccess: Bool {
+      switch self {
+      case .success, .warning: true
+      case .failure, .unknown: false
+      }
+    }
   }
 
   private struct Entry: Sendable {
@@ -83,24 +90,22 @@ struct ProbeTracker: Sendable {
     _ kind: ProbeKind, of id: ContainerID, name: String, _ outcome: Outcome
   ) -> PodLifecycle.Announcement? {
     guard var entry = entries[id], let settings = entry.probes[kind] else { return nil }
-    let isSuccess: Bool
+    let isSuccess: Bool = outcome.isSuccess
     var announcement: PodLifecycle.Announcement?
     switch outcome {
-    case .success: isSuccess = true
+    case .success: break
     case .warning(let message):
-      isSuccess = true
       announcement = .init(
         isWarning: true, reason: "ProbeWarning", message: "\(kind.title) probe warning: \(message)",
         container: name)
     case .failure(let message):
-      isSuccess = false
       announcement = .init(
         isWarning: true, reason: "Unhealthy", message: "\(kind.title) probe failed: \(message)",
         container: name)
     case .unknown(let message):
       return .init(
-        isWarning: true, reason: "Unhealthy", message: "\(kind.title) probe errored: \(message)",
-        container: name)
+        isWarning: true, reason: "Unhealthy",
+        message: "\(kind.title) probe errored and resulted in unknown state: \(message)", container: name)
     }
     let before = entry.runs[kind]
     let count = before?.isSuccess == isSuccess ? (before?.count ?? 0) + 1 : 1
