@@ -29,12 +29,12 @@ struct SetTranscripts {
     let now = Timestamp(secondsSinceEpoch: 1_000_000)
     #expect(patience() == nil)
     for _ in 0..<3 { failures.note(set, hash: "a", node: "n", now: now) }
-    #expect(patience() == 40)
+    #expect(patience() == 4)
     #expect(patience("b") == nil)
     for _ in 0..<30 { failures.note(set, hash: "a", node: "n", now: now) }
     #expect(patience() == 900)
     failures.note(set, hash: "a", node: "n", now: now.adding(.seconds(3_600)))
-    #expect(patience() == 10)
+    #expect(patience() == 1)
   }
 
   @Test("A surge has one pod of each template on a node, not more")

@@ -29,7 +29,7 @@ final class DaemonFailures: Sendable {
     records.withLock { records in
       guard let known = records[set], known.hash == hash else { return [:] }
       return known.nodes.mapValues { record in
-        backoffDelay(first: DaemonSetPlan.leastAge, doublings: Int(record.count), last: Self.longestPatience)
+        backoffDelay(first: 1, doublings: Int(record.count) - 1, last: Self.longestPatience)
       }
     }
   }

@@ -10,8 +10,9 @@ struct DaemonSetController: Sendable {
     let expectations = Expectations()
     let pace = Pace()
     let failures = DaemonFailures()
+    let finished: FinishedRollouts = FinishedRollouts()
     reconciler = Reconciler(name: "daemonset", queue: queue, workers: 2, log: context.log) { key in
-      try await Self.reconcile(key, context, queue, expectations, pace, failures)
+      try await Self.reconcile(key, context, queue, expectations, pace, failures, finished)
     }
     let sets = context.informer(.daemonSets)
     sets.addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
@@ -40,11 +41,12 @@ struct DaemonSetController: Sendable {
 
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
-    _ expectations: Expectations, _ pace: Pace, _ failures: DaemonFailures
+    _ expectations: Expectations, _ pace: Pace, _ failures: DaemonFailures, _ finished: FinishedRollouts
   ) async throws {
-    guard let object = context.informer(.daemonSets).get(key) else {
+    guard let object = context.informer(.daemonSets).get(key), !AnyObjectView(object).isBeingDeleted else {
       pace.forget(key)
       failures.forget(key)
+      finished.forget(key)
       return expectations.forget(key)
     }
     let set = AnyObjectView(object)
@@ -59,27 +61,30 @@ struct DaemonSetController: Sendable {
     func revision(of pod: PodView) -> String? { pod.labels[RevisionPlan.hashLabel].string.map { "\(set.name)-\($0)" } }
     let (history, revisions): (RevisionPlan, [Value]) = try await RevisionPlan.make(
       for: set, .daemonSets, used: Set(pods.compactMap(revision)), context)
-    if !set.isBeingDeleted, try await !history.carryOut(set, context) {
+    if try await !history.carryOut(set, context) {
       return try await RevisionPlan.noteCollision(of: object, .daemonSets, context)
     }
     let hash = RevisionPlan.hash(of: history.currentName, owner: set.name)
     pods = history.relabeled(pods, as: hash, revision: revision)
-    let plan = pace.measure(key) {
+    var plan = pace.measure(key) {
       DaemonSetPlan.decide(
         set, pods: pods, nodes: context.informer(.nodes).list().map(NodeView.init), hash: hash,
-        patience: failures.patience(of: key, hash: hash), now: .now)
+        patience: failures.patience(of: key, hash: hash), keepsMisscheduled: finished.contains(set), now: .now)
     }
     // The status tells of the pods that there are, whatever becomes of others.
     var failure: (any Error)?
     if mayAct {
       for pod in pods where plan.failed.contains(pod.name) {
         failures.note(key, hash: hash, node: DaemonSetPlan.node(of: pod) ?? "", now: .now)
-        context.events.record(
-          object, .warning, reason: "FailedDaemonPod",
-          message: "Found failed daemon pod \(pod.key), will try to kill it")
       }
+      reportFinished(among: pods, plan, object, context)
       do {
         try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
+      } catch {
+        // A pod that can't be deleted must not leave other nodes without theirs.
+        failure = error
+      }
+      do {
         try await PodCreation.create(
           plan.create.map { DaemonSetPlan.pod(of: set, node: $0, hash: hash) }, of: object, key,
           context, expectations)
@@ -87,6 +92,8 @@ struct DaemonSetController: Sendable {
         failure = error
       }
     } else {
+      // Counts that lack this controller's last writes must not end a `kubectl rollout status`.
+      plan.status["observedGeneration"] = object["status"]["observedGeneration"]
       queue.add(key, after: Expectations.patience)
     }
     if plan.status != object["status"] {
@@ -98,6 +105,21 @@ struct DaemonSetController: Sendable {
     try await history.cleanUp(revisions, context)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     if history.hasOldBytes { await correctGenerations(of: pods, set, hash: hash, context) }
+  }
+
+  private static func reportFinished(
+    among pods: [PodView], _ plan: DaemonSetPlan, _ object: Value, _ context: ControllerContext
+  ) {
+    for pod in pods where pod.isFinished {
+      let subject: String = "daemon pod \(pod.key) on node \(DaemonSetPlan.node(of: pod) ?? "")"
+      if plan.failed.contains(pod.name) {
+        context.events.record(
+          object, .warning, reason: "FailedDaemonPod", message: "Found failed \(subject), will try to kill it")
+      } else if plan.succeeded.contains(pod.name) {
+        context.events.record(
+          object, .normal, reason: "SucceededDaemonPod", message: "Found succeeded \(subject), will try to delete it")
+      }
+    }
   }
 
   /// Earlier releases labelled pods with the set's generation, not the template's. Kubernetes' controller recognizes

@@ -5,6 +5,9 @@ import KubeAPI
 /// A rolling update is a series of these decisions. Without surge an old pod goes, and a new one comes in its
 /// place; with surge a new one comes first, and the old one goes when that is available. Pods that serve
 /// nobody go at once: they cost nothing.
+///
+/// An update counts every node that has a pod, also one that takes no new pods. Otherwise a version that makes its node
+/// NotReady would remove its own victims from the count, and spread to all nodes.
 /// Source: Kubernetes, "DaemonSet", "Perform a Rolling Update on a DaemonSet".
 public struct DaemonSetPlan: Sendable, Equatable {
   /// Nodes to make a pod for.
@@ -12,12 +15,12 @@ public struct DaemonSetPlan: Sendable, Equatable {
   public var delete: [String] = []
   /// Pods that failed, among those to delete.
   public var failed: [String] = []
+  /// Pods that succeeded, among those to delete.
+  var succeeded: [String] = []
   public var status: Value = [:]
   public var checkAgainAfter: Int64?
 
   static let mostPerStep = 250
-  /// A pod that failed is replaced at this age at the earliest: a node that fails each at once is not flooded.
-  static let leastAge: Int64 = 5
 
   /// Whether a node should get a pod, and whether one that is there may stay.
   ///
@@ -52,6 +55,10 @@ public struct DaemonSetPlan: Sendable, Equatable {
       let toleration: Value = [
         "key": Value(key), "operator": "Exists", "effect": Value(effect),
       ]
+      // A template's `tolerationSeconds` for the same taint would get the daemon evicted.
+      for index in list.indices where toleration.members.allSatisfy({ list[index][$0.key] == $0.value }) {
+        list[index] = toleration
+      }
       if !list.contains(toleration) { list.append(toleration) }
     }
     return .array(list)
@@ -61,15 +68,17 @@ public struct DaemonSetPlan: Sendable, Equatable {
   ///   - pods: those that the DaemonSet controls.
   ///   - hash: the label of pods of its template as it is now.
   ///   - patience: for nodes where pods have failed before, the seconds after which the next may be replaced.
+  ///   - keepsMisscheduled: whether old pods stay on nodes that take no new ones; see `FinishedRollouts`.
   public static func decide(
     _ set: AnyObjectView, pods: [PodView], nodes: [NodeView], hash: String, patience: [String: Int64] = [:],
-    now: Timestamp
+    keepsMisscheduled: Bool = false, now: Timestamp
   ) -> DaemonSetPlan {
     var decision = Decision(set, pods, nodes, hash, now)
-    decision.patience = patience
+    (decision.patience, decision.keepsMisscheduled) = (patience, keepsMisscheduled)
     if !set.isBeingDeleted {
       decision.place()
-      if set.object["spec"]["updateStrategy"]["type"] != "OnDelete" { decision.roll() }
+      // The update waits for the missing pods, so a template that the API server refuses costs no further pod.
+      if decision.isRolling, decision.plan.create.isEmpty, decision.plan.delete.isEmpty { decision.roll() }
     }
     decision.writeStatus()
     decision.plan.create = Array(decision.plan.create.prefix(mostPerStep))
@@ -81,10 +90,9 @@ public struct DaemonSetPlan: Sendable, Equatable {
     if !pod.nodeName.isEmpty { return pod.nodeName }
     let terms = pod.object["spec"]["affinity"]["nodeAffinity"][
       "requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
-    for field in terms[0]["matchFields"].elements where field["key"] == "metadata.name" {
-      return field["values"][0].string
-    }
-    return nil
+    let names: [String]? = terms.elements.flatMap { $0["matchFields"].elements }
+      .first { $0["key"] == "metadata.name" && $0["operator"] == "In" }?["values"].strings
+    return names?.count == 1 ? names?.first : nil
   }
 
   /// Kubernetes' controller keeps a pod whose label is the `templateGeneration`, whatever its hash.
@@ -110,11 +118,8 @@ public struct DaemonSetPlan: Sendable, Equatable {
     spec["tolerations"] = tolerations(spec)
     let field: Value = ["key": "metadata.name", "operator": "In", "values": [Value(node)]]
     let path = "requiredDuringSchedulingIgnoredDuringExecution"
-    var terms = spec["affinity"]["nodeAffinity"][path]["nodeSelectorTerms"].elements
-    if terms.isEmpty { terms = [[:]] }
-    // Each term is a way to be allowed: the node is part of all of them.
-    for index in terms.indices { terms[index]["matchFields"] = [field] }
-    spec["affinity"]["nodeAffinity"][path] = ["nodeSelectorTerms": .array(terms)]
+    // The template's own terms were checked when the node was chosen.
+    spec["affinity"]["nodeAffinity"][path] = ["nodeSelectorTerms": [["matchFields": [field]]]]
     return ["apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec]
   }
 }
@@ -127,9 +132,10 @@ extension DaemonSetPlan {
     let hash: String
     let now: Timestamp
     let minReadySeconds: Int64
-    /// Living pods by node.
+    /// The pods by node, without those that have finished and are deleted. Bound pods come first, then older ones.
     var byNode: [String: [PodView]] = [:]
     var patience: [String: Int64] = [:]
+    var keepsMisscheduled: Bool = false
     var wanted: [(node: NodeView, run: Bool, stay: Bool)]
     var plan = DaemonSetPlan()
 
@@ -148,15 +154,16 @@ extension DaemonSetPlan {
         let wants = DaemonSetPlan.wants(spec, daemon, node)
         return (node, wants.run, wants.stay)
       }
-      for pod in pods {
+      for pod in pods where !(pod.isFinished && pod.isBeingDeleted) {
         guard let node = DaemonSetPlan.node(of: pod) else { continue }
         byNode[node, default: []].append(pod)
       }
-      for (node, pods) in byNode {
-        byNode[node] = pods.sorted {
-          ($0.creationTime ?? .distantPast, $0.name) < ($1.creationTime ?? .distantPast, $1.name)
-        }
-      }
+      for (node, pods) in byNode where pods.count > 1 { byNode[node] = pods.sorted { rank($0) < rank($1) } }
+    }
+
+    /// Creation times are whole seconds, so the template breaks a tie between the two pods of a surge.
+    private func rank(_ pod: PodView) -> (Int, Timestamp, Int, String) {
+      (pod.nodeName.isEmpty ? 1 : 0, pod.creationTime ?? .distantPast, isNew(pod) ? 1 : 0, pod.name)
     }
 
     func isNew(_ pod: PodView) -> Bool { pod.labels[RevisionPlan.hashLabel].string == hash }
@@ -179,76 +186,82 @@ extension DaemonSetPlan {
           plan.delete += pods.filter { !$0.isBeingDeleted }.map(\.name)
           continue
         }
-        var standing: [PodView] = []
-        for pod in pods where !pod.isBeingDeleted {
-          if pod.isFinished {
-            let age = now.since(pod.creationTime ?? now).components.seconds
-            let left = (patience[node.name] ?? DaemonSetPlan.leastAge) - age
-            guard left <= 0 else {
-              plan.checkAgainAfter = min(plan.checkAgainAfter ?? left, left)
-              continue
-            }
-            plan.delete.append(pod.name)
-            if pod.phase == .failed { plan.failed.append(pod.name) }
-          } else {
-            standing.append(pod)
-          }
-        }
-        if pods.isEmpty, run { plan.create.append(node.name) }
-        // One too many: the older stays. A surge has one of each template for a while.
-        let kinds = surges ? [standing.filter { !isNew($0) }, standing.filter(isNew)] : [standing]
-        for pods in kinds { plan.delete += pods.dropFirst().map(\.name) }
+        let kept: [PodView] = pods.filter { !$0.isBeingDeleted }
+        for pod in kept where pod.isFinished { remove(finished: pod, on: node.name) }
+        // A daemon that can run twice on a node needn't wait for its predecessor to terminate.
+        if run, surges ? kept.isEmpty : pods.isEmpty { plan.create.append(node.name) }
+        if kept.count > 1 { removeSurplus(among: kept.filter { !$0.isFinished }) }
       }
+    }
+
+    private mutating func remove(finished pod: PodView, on node: String) {
+      if pod.phase == .failed, let delay: Int64 = patience[node],
+        case let left = delay - now.since(pod.creationTime ?? now).components.seconds, left > 0
+      {
+        plan.checkAgainAfter = min(plan.checkAgainAfter ?? left, left)
+        return
+      }
+      plan.delete.append(pod.name)
+      if pod.phase == .failed { plan.failed.append(pod.name) } else { plan.succeeded.append(pod.name) }
+    }
+
+    /// Keeps a node's first pod. A surge keeps one of each template, as long as the old one is of use.
+    private mutating func removeSurplus(among pods: [PodView]) {
+      var keep: [PodView?] = [pods.first]
+      if surges {
+        let (old, new): (PodView?, PodView?) = (pods.first { !isNew($0) }, pods.first(where: isNew))
+        // An unready old pod may hold something that the new one waits for.
+        let isRelieved: Bool = new.map { isAvailable($0) || old?.isReady == false } ?? false
+        keep = isRelieved ? [new] : [old, new]
+      }
+      plan.delete += pods.map(\.name).filter { name in !keep.contains { $0?.name == name } }
     }
 
     // MARK: Rolling update
 
-    private var rolling: Value { self.set.object["spec"]["updateStrategy"]["rollingUpdate"] }
-    private var desired: Int64 { Int64(wanted.filter(\.run).count) }
-    private var maxSurge: Int64 { rolling["maxSurge"].scaled(to: desired, roundsUp: true) ?? 0 }
-    private var surges: Bool { maxSurge > 0 }
-    private var maxUnavailable: Int64 {
-      let amount = rolling["maxUnavailable"].scaled(to: desired, roundsUp: true) ?? 1
-      return amount == 0 && maxSurge == 0 ? 1 : amount
+    /// A node that has or needs a pod.
+    private struct Site {
+      let name: String
+      let takesPods: Bool
+      /// The pods that are not terminating.
+      let pods: [PodView]
+    }
+
+    var isRolling: Bool { self.set.object["spec"]["updateStrategy"]["type"] != "OnDelete" }
+    private var surges: Bool { isRolling && (limit("maxSurge", of: 1) ?? 0) > 0 }
+
+    private func limit(_ name: String, of nodes: Int) -> Int? {
+      set.object["spec"]["updateStrategy"]["rollingUpdate"][name].scaled(to: Int64(nodes), roundsUp: true)
+        .map { Int(clamping: $0) }
     }
 
     mutating func roll() {
-      if surges { return rollWithSurge() }
-      var unavailable: Int64 = 0
-      var idle: [String] = []
-      var serving: [String] = []
-      for (node, run, _) in wanted where run {
-        let standing: [PodView] = (byNode[node.name] ?? []).filter {
-          !$0.isBeingDeleted && !plan.delete.contains($0.name)
-        }
-        guard let pod = standing.first, isAvailable(pod) else {
-          unavailable += 1
-          if let pod = standing.first, !isNew(pod) { idle.append(pod.name) }
-          continue
-        }
-        if !isNew(pod) { serving.append(pod.name) }
+      guard byNode.values.contains(where: { !$0.allSatisfy(isNew) }) else { return }
+      let suitable: Set<String> = Set(wanted.filter(\.run).map(\.node.name))
+      // A misscheduled pod gets no successor, so it goes last, when the new version has proved itself.
+      let names: [String] = suitable.sorted() + byNode.keys.filter { !suitable.contains($0) }.sorted()
+      let sites: [Site] = names.map { name in
+        Site(name: name, takesPods: suitable.contains(name), pods: (byNode[name] ?? []).filter { !$0.isBeingDeleted })
       }
-      plan.delete += idle
-      plan.delete += serving.prefix(Int(max(0, maxUnavailable - unavailable)))
-    }
-
-    private mutating func rollWithSurge() {
-      var surging: Int64 = 0
-      var candidates: [String] = []
-      for (node, run, _) in wanted where run {
-        let pods = (byNode[node.name] ?? []).filter { !$0.isBeingDeleted && !$0.isFinished }
-        guard let old = pods.first(where: { !isNew($0) }) else { continue }
-        if let new = pods.first(where: isNew) {
-          // An old one that serves nobody only holds what the new one may be waiting for.
-          if isAvailable(new) || !isAvailable(old) { plan.delete.append(old.name) } else { surging += 1 }
-        } else if !isAvailable(old) {
-          // It serves nobody: its successor may take its place at once.
-          plan.delete.append(old.name)
-        } else {
-          candidates.append(node.name)
-        }
+      let outdated: [Site] = sites.filter {
+        $0.pods.count == 1 && !isNew($0.pods[0]) && ($0.takesPods || !keepsMisscheduled)
       }
-      plan.create += candidates.prefix(Int(max(0, maxSurge - surging)))
+      // Replacing an unavailable pod costs nothing, so no limit applies to it.
+      let idle: [Site] = outdated.filter { !isAvailable($0.pods[0]) }
+      let serving: [Site] = outdated.filter { isAvailable($0.pods[0]) }
+      let emptied: [Site]
+      if let maxSurge: Int = limit("maxSurge", of: suitable.count), maxSurge > 0 {
+        let room: Int = maxSurge - sites.count { $0.pods.count > 1 }
+        plan.create += idle.filter(\.takesPods).map(\.name)
+        plan.create += serving.filter(\.takesPods).prefix(max(0, room)).map(\.name)
+        let spare: Int = sites.count { $0.pods.contains(where: isAvailable) } - suitable.count
+        emptied = idle.filter { !$0.takesPods } + serving.filter { !$0.takesPods }.prefix(max(0, spare))
+      } else {
+        let maxUnavailable: Int = max(limit("maxUnavailable", of: suitable.count) ?? 0, min(suitable.count, 1))
+        let room: Int = maxUnavailable - sites.count { $0.pods.count != 1 || !isAvailable($0.pods[0]) }
+        emptied = idle + serving.prefix(max(0, room))
+      }
+      plan.delete += emptied.map { $0.pods[0].name }
     }
 
     // MARK: Status
@@ -256,7 +269,7 @@ extension DaemonSetPlan {
     mutating func writeStatus() {
       var counts: [String: Int64] = [:]
       for (node, run, _) in wanted {
-        let pods = (byNode[node.name] ?? []).filter { !$0.isFinished }
+        let pods: [PodView] = byNode[node.name] ?? []
         for pod in pods { noteWait(pod) }
         guard run else {
           if !pods.isEmpty { counts["numberMisscheduled", default: 0] += 1 }
@@ -264,10 +277,10 @@ extension DaemonSetPlan {
         }
         counts["desiredNumberScheduled", default: 0] += 1
         // Of the two that a surge has, the older counts: the rollout isn't over while the newer may still fail.
-        guard let pod = pods.first(where: { !$0.isBeingDeleted }) ?? pods.first else { continue }
+        guard let pod = pods.first else { continue }
         counts["currentNumberScheduled", default: 0] += 1
         if isNew(pod) { counts["updatedNumberScheduled", default: 0] += 1 }
-        guard pod.isReady, !pod.isBeingDeleted else { continue }
+        guard pod.isReady else { continue }
         counts["numberReady", default: 0] += 1
         if isAvailable(pod) { counts["numberAvailable", default: 0] += 1 }
       }
@@ -287,7 +300,7 @@ extension DaemonSetPlan {
 
     /// Who is ready becomes available by time alone: of a surge the newer one, too.
     private mutating func noteWait(_ pod: PodView) {
-      guard pod.isReady, !pod.isBeingDeleted, !isAvailable(pod),
+      guard pod.isReady, !isAvailable(pod),
         let since = pod.condition("Ready")?["lastTransitionTime"].timestamp
       else { return }
       let left = max(1, minReadySeconds - now.since(since).components.seconds)
