@@ -28,6 +28,30 @@ struct RevisionTests {
         + #""securityContext":{},"terminationGracePeriodSeconds":30}}}}"#)
   }
 
+  @Test("is deleted, the oldest first, beyond the limit and unless a pod has it")
+  func limit() {
+    let old: [Value] = [3, 1, 2].map { ["metadata": ["name": Value("agent-\($0)")], "revision": Value($0)] }
+    let cases: [(kind: Value, limit: Value, deleted: [String])] = [
+      ("StatefulSet", 1, ["agent-2"]), ("DaemonSet", 1, ["agent-2", "agent-3"]), ("StatefulSet", -1, []),
+    ]
+    for (kind, limit, deleted) in cases {
+      var set: Value = owner.object
+      (set["kind"], set["spec"]["revisionHistoryLimit"]) = (kind, limit)
+      let plan: RevisionPlan = RevisionPlan.decide(AnyObjectView(set), revisions: old, used: ["agent-1"])
+      #expect(plan.delete == deleted)
+      #expect(plan.create?["metadata"]["labels"].has("controller.kubernetes.io/hash") == (kind == "StatefulSet"))
+    }
+  }
+
+  @Test("keeps its pods when a set of another name adopts it, and shares its number with no other template")
+  func adopted() throws {
+    var revision: Value = try #require(RevisionPlan.decide(owner, revisions: [], used: []).create)
+    (revision["metadata"]["name"], revision["metadata"]["labels"][RevisionPlan.hashLabel]) = ("former-h", "h")
+    let plan: RevisionPlan = RevisionPlan.decide(owner, revisions: [revision, ["revision": 1]], used: [])
+    #expect(plan.duplicates.contains("agent-h"))
+    #expect(plan.renumber?.number == 2)
+  }
+
   @Test("is known again, also where an earlier version wrote it")
   func known() throws {
     var template = owner.object["spec"]["template"]

@@ -9,7 +9,7 @@ struct RevisionPlan: Equatable {
   /// The revision of the template as it is now.
   var currentName = ""
   var currentNumber: Int64 = 0
-  /// The other revisions of the same template. Kubernetes' controller makes a new one when only the bytes differ.
+  /// The other names of the same template. Kubernetes' controller makes a new revision when only the bytes differ.
   var duplicates: [String] = []
   /// Whether Kubernetes' controller would not recognize the current revision: an earlier release wrote it.
   var hasOldBytes: Bool = false
@@ -33,7 +33,7 @@ struct RevisionPlan: Equatable {
   static func decide(_ owner: AnyObjectView, revisions: [Value], used: Set<String>) -> RevisionPlan
   {
     let template = CanonicalTemplate.of(owner.object["spec"]["template"])
-    let sorted = revisions.sorted { number($0) < number($1) }
+    let sorted = revisions.sorted { rank($0) < rank($1) }
     var plan = RevisionPlan()
     let highest = sorted.last.map(number) ?? 0
     let hash = TemplateHash.name(
@@ -41,11 +41,11 @@ struct RevisionPlan: Equatable {
       collisions: owner.object["status"]["collisionCount"].integer ?? 0)
     let equal = sorted.filter { CanonicalTemplate.of(Self.template(in: $0)) == template }
     if let known = equal.last {
-      plan.duplicates = equal.dropLast().map { AnyObjectView($0).name }
+      plan.duplicates = equal.flatMap { names(of: $0, in: owner) }.filter { $0 != AnyObjectView(known).name }
       plan.hasOldBytes = Self.template(in: known)["metadata"].has("creationTimestamp")
       plan.currentName = AnyObjectView(known).name
       plan.currentNumber = number(known)
-      if number(known) < highest {
+      if sorted.contains(where: { number($0) >= number(known) && !equal.contains($0) }) {
         plan.currentNumber = highest + 1
         plan.renumber = (plan.currentName, highest + 1)
       }
@@ -55,13 +55,23 @@ struct RevisionPlan: Equatable {
       plan.create = revision(owner, name: plan.currentName, hash: hash, highest + 1, data(of: template))
     }
     let limit = owner.object["spec"]["revisionHistoryLimit"].integer ?? 10
-    let spare = sorted.filter {
-      let name = AnyObjectView($0).name
-      return name != plan.currentName && !used.contains(name) && !AnyObjectView($0).isBeingDeleted
-    }
-    let surplus = Int64(spare.count) - max(0, limit)
-    if surplus > 0 { plan.delete = spare.prefix(Int(surplus)).map { AnyObjectView($0).name } }
+    let old: [Value] = sorted.filter { AnyObjectView($0).name != plan.currentName && !AnyObjectView($0).isBeingDeleted }
+    let spare: [Value] = old.filter { used.isDisjoint(with: names(of: $0, in: owner)) }
+    // A DaemonSet's limit also counts the revisions that are in use. A negative limit keeps all revisions.
+    let count: Int64 = Int64(owner.object["kind"] == "DaemonSet" ? old.count : spare.count)
+    if limit >= 0, count > limit { plan.delete = spare.prefix(Int(count - limit)).map { AnyObjectView($0).name } }
     return plan
+  }
+
+  /// The names that pods' labels yield for a revision. They differ if it was adopted from a set of another name.
+  private static func names(of revision: Value, in owner: AnyObjectView) -> [String] {
+    let view: AnyObjectView = AnyObjectView(revision)
+    let hashes: [String?] = [hash(of: view.name, owner: owner.name), view.labels[hashLabel].string]
+    return [view.name] + hashes.compactMap { $0.map { "\(owner.name)-\($0)" } }
+  }
+
+  private static func rank(_ revision: Value) -> (Int64, Timestamp, String) {
+    (number(revision), AnyObjectView(revision).creationTime ?? .distantPast, AnyObjectView(revision).name)
   }
 
   static func number(_ revision: Value) -> Int64 {
@@ -88,14 +98,12 @@ struct RevisionPlan: Equatable {
     _ owner: AnyObjectView, name: String, hash: String, _ number: Int64, _ data: Value
   ) -> Value {
     var labels = owner.object["spec"]["template"]["metadata"]["labels"]
-    labels[hashLabel] = Value(hash)
+    labels[owner.object["kind"] == "StatefulSet" ? "controller.kubernetes.io/hash" : hashLabel] = Value(hash)
     var metadata: Value = [
       "name": Value(name), "namespace": Value(owner.namespace), "labels": labels,
       "ownerReferences": [OwnerReference(controller: owner.object).value],
     ]
-    var annotations = owner.annotations
-    annotations.remove("kubectl.kubernetes.io/last-applied-configuration")
-    if !annotations.isEmpty { metadata["annotations"] = annotations }
+    if !owner.annotations.isEmpty { metadata["annotations"] = owner.annotations }
     return [
       "kind": "ControllerRevision", "apiVersion": "apps/v1", "metadata": metadata, "data": data,
       "revision": Value(number),
@@ -123,7 +131,8 @@ struct RevisionPlan: Equatable {
   // MARK: Carrying it out
 
   /// Decides from the cache, but from a fresh list if the cache lacks the template's revision. Otherwise a second
-  /// revision might be made, and the pods of the first would be replaced for nothing.
+  /// revision might be made, and the pods of the first would be replaced for nothing. The same goes for a StatefulSet's
+  /// `currentRevision`, without which the pods below a partition would get the new template.
   ///
   /// - Returns: the plan, and the revisions that it was made from.
   static func make(
@@ -131,7 +140,9 @@ struct RevisionPlan: Equatable {
   ) async throws -> (plan: RevisionPlan, revisions: [Value]) {
     let cached: [Value] = context.informer(.controllerRevisions).list(index: ControllerContext.byController, owner.uid)
     let plan: RevisionPlan = decide(owner, revisions: cached, used: used)
-    if plan.create == nil || owner.isBeingDeleted { return (plan, cached) }
+    let current: String = owner.object["status"]["currentRevision"].string ?? ""
+    let hasCurrent: Bool = current.isEmpty || cached.contains { AnyObjectView($0).name == current }
+    if plan.create == nil && hasCurrent || owner.isBeingDeleted { return (plan, cached) }
     let list: Value = try await context.client.list(
       .controllerRevisions, namespace: owner.namespace, labelSelector: "\(LabelSelector.ofWorkload(owner.object))")
     var listed: [Value] = list["items"].elements.filter { AnyObjectView($0).controller?.uid == owner.uid }
