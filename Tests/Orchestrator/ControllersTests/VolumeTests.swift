@@ -17,6 +17,7 @@ struct VolumeTests {
         "resources": ["requests": ["storage": Value(size)]], "volumeName": Value(volume),
       ], "status": ["phase": Value(phase)],
     ]
+    if phase != "Pending" { claim["metadata"]["annotations"][VolumeClaimView.bindCompletedKey] = "yes" }
     for member in more.members { claim["spec"][member.key] = member.value }
     return VolumeClaimView(claim)
   }
@@ -66,16 +67,24 @@ struct VolumeTests {
       Self.volume("taken", "2Gi", claim: ["name": "else", "namespace": "team", "uid": "9"]),
     ]
     #expect(decide(Self.claim(), volumes) == "bind large")
+    var plain: Value = Self.volume("plain", "8Gi").object
+    plain["spec"]["accessModes"] = ["ReadWriteOnce"]
+    #expect(decide(Self.claim(), volumes + [VolumeView(plain)]) == "bind plain")
     #expect(decide(Self.claim(["selector": ["matchLabels": ["speed": "huge"]]]), volumes) == "bind huge")
     #expect(decide(Self.claim(["accessModes": ["ReadWriteMany"]]), volumes, Self.kind("x")) == "ask x")
     #expect(decide(Self.claim(["volumeMode": "Block"]), volumes, Self.kind("x")) == "ask x")
   }
 
-  @Test("One that is kept for the claim goes before all others")
+  @Test("One that is kept for the claim goes before all others, if it has the size and the modes")
   func kept() {
     let reference: Value = ["name": "data", "namespace": "team"]
-    let volumes = [Self.volume("free", "2Gi"), Self.volume("kept", "1Gi", claim: reference)]
+    let volumes = [Self.volume("free", "2Gi"), Self.volume("kept", "3Gi", class: "tapes", claim: reference)]
     #expect(decide(Self.claim(), volumes) == "bind kept")
+    let misfits: [Value] = [
+      ["resources": ["requests": ["storage": "4Gi"]]], ["accessModes": ["ReadWriteMany"]], ["volumeMode": "Block"],
+      ["volumeAttributesClassName": "gold"],
+    ]
+    for spec in misfits { #expect(decide(Self.claim(spec), volumes, Self.kind("x")) == "ask x") }
     // It was another claim's of the same name.
     let old: Value = ["name": "data", "namespace": "team", "uid": "0"]
     #expect(decide(Self.claim(), [Self.volume("old", "2Gi", claim: old)], Self.kind("x")) == "ask x")
@@ -133,14 +142,18 @@ struct VolumeTests {
     #expect(!isHeld())
   }
 
-  @Test("A class that waits for the pod gets a volume where the pod goes")
+  @Test("A class that waits for the pod leaves the choice of a volume to the scheduler")
   func waiting() {
     let volumes = [Self.volume("here", "2Gi", node: "a"), Self.volume("there", "3Gi", node: "b")]
-    let kind = Self.kind(StorageClassView.noProvisioner, waits: true)
+    let kind = Self.kind("x", waits: true)
     #expect(decide(Self.claim(), volumes, kind) == "waiting for first consumer to be created before binding")
     var chosen = Self.claim().object
     chosen["metadata"]["annotations"][VolumeClaimView.selectedNodeKey] = "b"
-    #expect(decide(VolumeClaimView(chosen), volumes, kind, node: "b") == "bind there")
+    #expect(decide(VolumeClaimView(chosen), volumes, kind, node: "b") == "ask x")
+    #expect(decide(Self.claim(), [Self.volume("v", "2Gi", claim: Self.claim().reference)], kind) == "bind v")
+    let pods: [PodView] = [PodView(["metadata": ["name": "db"]])]
+    let plan: ClaimPlan = ClaimPlan.decide(Self.claim(), volumes: [], storageClass: kind, node: nil, pods: pods)
+    #expect(plan.notice?.message == "waiting for pod db to be scheduled")
   }
 
   @Test("Who waits is told for what")
@@ -156,6 +169,12 @@ struct VolumeTests {
       decide(Self.claim(volume: "mine"), [other])
         == "volume \"mine\" already bound to a different claim.")
     #expect(decide(Self.claim(), [], Self.kind(StorageClassView.localProvisioner)).hasSuffix("WaitForFirstConsumer"))
+    #expect(decide(Self.claim(), [], Self.kind("kubernetes.io/rbd")).hasPrefix("no volume plugin matched"))
+    for (name, reason) in ["": "ClaimLost", "gone": "ClaimLost", "mine": "ClaimMisbound"] {
+      var restored: Value = Self.claim(volume: name, phase: "Bound").object
+      restored["status"]["phase"] = "Pending"
+      #expect(decide(VolumeClaimView(restored), [other, Self.volume("free", "2Gi")]) == "lost: \(reason)")
+    }
     let asked = ClaimPlan.provision(by: "example.com/disks").notice
     #expect(asked?.reason == "ExternalProvisioning" && asked?.message.contains("'example.com/disks'") == true)
     #expect(ClaimPlan.bind(volume: "mine").notice == nil)
@@ -172,6 +191,40 @@ struct VolumeTests {
     let resized = VolumeClaimView(claim)
     #expect(ClaimPlan.status(of: resized, phase: "Bound", volume: volume)["capacity"] == ["storage": "5Gi"])
     #expect(ClaimPlan.status(of: resized, phase: "Lost", volume: nil)["capacity"].isNull)
+    #expect(ClaimPlan.notice(ofExpanding: resized, on: volume) == nil)
+    var grown: Value = volume.object
+    grown["metadata"]["annotations"]["volume.alpha.kubernetes.io/pre-resize-capacity"] = "4Gi"
+    #expect(
+      ClaimPlan.status(of: Self.claim(), phase: "Bound", volume: VolumeView(grown))["capacity"]["storage"] == "4Gi")
+  }
+
+  @Test("A released volume fails if nothing can reclaim it")
+  func reclaim() {
+    let cases: [(policy: Value, source: String, provisioner: Value, phase: VolumePhase)] = [
+      ("Retain", "nfs", nil, .released), ("Delete", "nfs", nil, .failed), ("Recycle", "nfs", nil, .failed),
+      ("Delete", "csi", nil, .released), ("Delete", "nfs", "example.com/nfs", .released),
+      ("Delete", "rbd", "kubernetes.io/rbd", .failed),
+    ]
+    for (policy, source, provisioner, phase) in cases {
+      var volume: Value = Self.volume("v", "2Gi", claim: Self.claim().reference).object
+      (volume["spec"]["persistentVolumeReclaimPolicy"], volume["spec"][source]) = (policy, [:])
+      volume["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"] = provisioner
+      #expect(VolumePhase.decide(VolumeView(volume), claim: nil) == phase)
+    }
+  }
+
+  @Test("A volume is freed when its claim has got another, but not while the binding is under way")
+  func unbinding() {
+    var volume: Value = Self.volume("v", "2Gi", claim: Self.claim().reference).object
+    volume["status"]["phase"] = "Bound"
+    func reference(after name: String) -> Value? {
+      VolumePlan.unbound(VolumeView(volume), from: Self.claim(volume: name))?.claim
+    }
+    #expect(VolumePhase.decide(VolumeView(volume), claim: Self.claim()) == .bound)
+    #expect(["", "v"].compactMap(reference).isEmpty)
+    #expect(reference(after: "other").map { $0.has("name") && !$0.has("uid") } == true)
+    volume["metadata"]["annotations"][VolumePlan.boundByControllerKey] = "yes"
+    #expect(reference(after: "other")?.isNull == true)
   }
 
   @Test("A volume is released when its claim is gone, and never given to the next of that name")
@@ -211,9 +264,10 @@ struct VolumeTests {
       "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": ["name": "db", "uid": "7"], "spec": ["replicas": 1],
     ]
     let pod = PodView(["apiVersion": "v1", "kind": "Pod", "metadata": ["name": "db-1", "uid": "8"]])
-    func owners(_ references: [Value], isWanted: Bool = true) -> [String]? {
+    func owners(_ references: [Value], isWanted: Bool = true, isReached: Bool = true) -> [String]? {
       let claim: Value = ["metadata": ["name": "data-db-1", "ownerReferences": .array(references)]]
-      return ClaimOwners.references(of: claim, in: AnyObjectView(set), pod: pod, isWanted: isWanted)?
+      return ClaimOwners.references(
+        of: claim, in: AnyObjectView(set), pod: pod, isWanted: isWanted, isReached: isReached)?
         .map { $0["uid"].string ?? "" }
     }
     let ours = OwnerReference(controller: set).value
@@ -231,6 +285,9 @@ struct VolumeTests {
     #expect(owners([other]) == ["9", "7"])
     #expect(owners([controller]) == nil)
     #expect(owners([ours], isWanted: false) == ["8"])
+    #expect(owners([ours], isWanted: false, isReached: false) == nil)
+    #expect(owners([OwnerReference(controller: pod.object).value], isReached: false) == ["7"])
+    #expect(ClaimOwners.hasConflict(["metadata": ["ownerReferences": [controller]]], in: AnyObjectView(set), pod: pod))
     // An earlier set of that name is gone, and takes its claim along.
     var stale = ours
     stale["uid"] = "1"

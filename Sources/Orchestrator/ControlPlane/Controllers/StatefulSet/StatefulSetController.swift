@@ -20,6 +20,7 @@ struct StatefulSetController: Sendable {
       context.informer(.controllerRevisions), for: context.informer(.statefulSets),
       selector: DaemonSetController.selector
     ) { queue.add($0) }
+    Self.followClaims(context, queue)
   }
 
   func run() async { await reconciler.run() }
@@ -47,132 +48,109 @@ struct StatefulSetController: Sendable {
       return try await RevisionPlan.noteCollision(of: object, .statefulSets, context)
     }
     pods = history.relabeled(pods, as: history.currentName, revision: revision)
-    let plan = pace.measure(key) { StatefulSetPlan.decide(set, pods: pods, update: history.currentName, now: .now) }
+    let old: Value? = revisions.first { AnyObjectView($0).name == current }
+    let plan: StatefulSetPlan = pace.measure(key) {
+      StatefulSetPlan.decide(set, pods: pods, update: history.currentName, hasCurrentRevision: old != nil, now: .now)
+    }
+    // The status chooses the old template, and the cache may lack the status that this controller wrote last.
+    if mayAct, current != history.currentName, plan.create.contains(where: { !$0.isNew }),
+      try await !context.isCurrent(set, .statefulSets)
+    {
+      return
+    }
     // The status tells of the pods that there are, whatever becomes of others.
     var failure: (any Error)?
-    if mayAct {
-      do {
-        try await keepClaims(of: pods, object, key, context)
-        try await carryOut(plan, object, key, pods, revisions, update: history.currentName, context, expectations)
-      } catch {
-        failure = error
+    do {
+      try await keepClaims(of: pods, reached: mayAct ? plan.reached : [], set, context)
+      if mayAct {
+        try await carryOut(plan, set, pods, old: old, update: history.currentName, context, expectations)
+      } else {
+        queue.add(key, after: Expectations.patience)
       }
-    } else {
-      queue.add(key, after: Expectations.patience)
+    } catch {
+      failure = error
     }
     if plan.status != object["status"] {
       var updated = object
       updated["status"] = plan.status
       try await context.client.update(.statefulSets, updated, subresource: "status")
     }
-    if let failure { throw failure }
     try await history.cleanUp(revisions, context)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
+    if let failure { throw failure }
   }
 
-  /// Deletes and makes pods.
+  /// Deletes, creates and relabels pods.
   ///
-  /// - Parameter update: the name of the template's revision.
+  /// - Parameters:
+  ///   - old: the revision that the status calls current.
+  ///   - update: the name of the template's revision.
   private static func carryOut(
-    _ plan: StatefulSetPlan, _ object: Value, _ key: ObjectKey, _ pods: [PodView], _ revisions: [Value], update: String,
+    _ plan: StatefulSetPlan, _ set: AnyObjectView, _ pods: [PodView], old: Value?, update: String,
     _ context: ControllerContext, _ expectations: Expectations
   ) async throws {
-    for name in plan.recreate {
-      context.events.record(
-        object, .warning, reason: "RecreatingFailedPod",
-        message: "StatefulSet \(key) is recreating failed Pod \(name)")
-    }
-    try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations) {
-      "delete Pod \($0) in StatefulSet \(key.name) successful"
-    }
-    let current = object["status"]["currentRevision"].string ?? ""
-    let old = revisions.first { AnyObjectView($0).name == current }
-    var taken: StatusError?
-    for creation in plan.create {
-      let isNew = creation.isNew || old == nil
-      let pod = StatefulSetPlan.pod(
-        of: AnyObjectView(object), creation.ordinal,
-        template: isNew ? object["spec"]["template"] : RevisionPlan.template(in: old!),
-        revision: isNew ? update : current)
-      do {
-        try await create(pod, object, key, context, expectations)
-      } catch let error as StatusError where error.reason == .alreadyExists {
-        // Another's pod has the name. Nobody tells when that goes, so it is tried again.
-        taken = error
+    let key: ObjectKey = ObjectKey(set.object)
+    func delete(_ names: [String]) async throws {
+      try await PodCreation.delete(names, among: pods, of: set.object, key, context, expectations) {
+        "Delete Pod \($0) in StatefulSet \(key.name) successful"
       }
     }
-    if let taken { throw taken }
+    for batch in plan.batches(in: set) {
+      try await delete(batch.delete)
+      var refusal: (any Error)?
+      for creation in batch.create {
+        let revision: Value? = creation.isNew ? .none : old
+        let pod: Value = StatefulSetPlan.pod(
+          of: set, creation.ordinal, template: revision.map(RevisionPlan.template) ?? set.object["spec"]["template"],
+          revision: revision.map { AnyObjectView($0).name } ?? update)
+        do {
+          try await create(pod, in: set, context, expectations)
+        } catch let error where !error.leavesOutcomeUnknown {
+          refusal = error
+        }
+      }
+      if let refusal { throw refusal }
+    }
+    try await delete(plan.delete.filter { !plan.recreate.contains($0) })
+    for pod in pods where plan.reached.contains(pod.name) && !pod.isBeingDeleted {
+      guard let labels: Value = StatefulSetPlan.missingLabels(of: pod, in: set.name), !plan.delete.contains(pod.name)
+      else { continue }
+      try await reporting("Update", pod: pod.name, in: set, context) {
+        try await context.client.patch(
+          .pods, namespace: pod.namespace, name: pod.name, .merge,
+          ["metadata": ["uid": Value(pod.uid), "labels": labels]])
+      }
+    }
   }
 
   private static func create(
-    _ pod: Value, _ object: Value, _ key: ObjectKey, _ context: ControllerContext,
-    _ expectations: Expectations
+    _ pod: Value, in set: AnyObjectView, _ context: ControllerContext, _ expectations: Expectations
   ) async throws {
-    let name = AnyObjectView(pod).name
-    do {
-      for claim in StatefulSetPlan.claims(of: AnyObjectView(object), pod: name) {
-        try await create(claim: claim, for: name, object, key, context)
+    let name: String = AnyObjectView(pod).name
+    try await reporting("Create", pod: name, in: set, context) {
+      for claim in StatefulSetPlan.claims(of: set, pod: name) {
+        try await create(claim: claim, for: name, in: set, context)
       }
-      try await expectations.create(pod, .pods, for: key, context.client)
-      context.events.record(
-        object, .normal, reason: "SuccessfulCreate",
-        message: "create Pod \(name) in StatefulSet \(key.name) successful")
+      try await expectations.create(pod, .pods, for: ObjectKey(set.object), context.client)
+    }
+  }
+
+  /// Records the outcome of a step for a pod as an event of its set.
+  static func reporting(
+    _ verb: String, pod: String, in set: AnyObjectView, _ context: ControllerContext, _ step: () async throws -> Void
+  ) async throws {
+    let subject: String = "\(verb) Pod \(pod) in StatefulSet \(set.name)"
+    do {
+      try await step()
+      context.events.record(set.object, .normal, reason: "Successful\(verb)", message: "\(subject) successful")
     } catch let error as StatusError where error.isTerminating {
       return
-    } catch let error as StatusError where error.reason == .alreadyExists {
+    } catch let error as StatusError where error.code == 409 {
+      // A taken name or an outdated cache is no failure of the set. No event marks the end of either, so retry.
       throw error
     } catch {
-      context.events.record(
-        object, .warning, reason: "FailedCreate",
-        message: "create Pod \(name) in StatefulSet \(key.name) failed error: \(error)")
+      context.events.record(set.object, .warning, reason: "Failed\(verb)", message: "\(subject) failed error: \(error)")
       throw error
-    }
-  }
-
-  /// Makes a pod's claim, unless it is there from an earlier pod of that name.
-  ///
-  /// The cache isn't asked. If it missed that the claim is leaving, the new pod would keep the claim from going, and no
-  /// kubelet would start that pod.
-  private static func create(
-    claim: Value, for pod: String, _ object: Value, _ key: ObjectKey, _ context: ControllerContext
-  ) async throws {
-    let name = AnyObjectView(claim).name
-    if let known = try await context.client.find(.volumeClaims, namespace: key.namespace, name: name) {
-      guard ClaimOwners.isLeaving(known, before: pod, in: AnyObjectView(object)) else { return }
-      throw StatusError.conflict(
-        GroupResource(group: "", resource: "persistentvolumeclaims"), name: name, why: "the claim is being deleted")
-    }
-    do {
-      try await context.client.create(.volumeClaims, namespace: key.namespace, claim)
-      context.events.record(
-        object, .normal, reason: "SuccessfulCreate",
-        message: "create Claim \(name) Pod \(pod) in StatefulSet \(key.name) success")
-    } catch let error as StatusError where error.reason == .alreadyExists {}
-  }
-
-  /// Makes claims that waiting pods lack, and has each go with whom the set says.
-  private static func keepClaims(
-    of pods: [PodView], _ object: Value, _ key: ObjectKey, _ context: ControllerContext
-  ) async throws {
-    let set = AnyObjectView(object)
-    // What a set that is being deleted owns is the garbage collector's.
-    if set.isBeingDeleted { return }
-    for pod in pods {
-      guard let ordinal = StatefulSetPlan.ordinal(of: pod.name, in: set.name) else { continue }
-      let isWanted = StatefulSetPlan.wants(set, ordinal: ordinal)
-      // One that is wanted and ends leaves its claims to the next.
-      if isWanted, pod.isBeingDeleted { continue }
-      for claim in StatefulSetPlan.claims(of: set, pod: pod.name) {
-        let name = AnyObjectView(claim).name
-        guard let known = context.informer(.volumeClaims).get(namespace: key.namespace, name: name) else {
-          if isWanted, pod.phase == .pending { try await create(claim: claim, for: pod.name, object, key, context) }
-          continue
-        }
-        guard let owners = ClaimOwners.references(of: known, in: set, pod: pod, isWanted: isWanted) else { continue }
-        var owned = known
-        owned["metadata"]["ownerReferences"] = .array(owners)
-        try await context.client.update(.volumeClaims, owned)
-      }
     }
   }
 }

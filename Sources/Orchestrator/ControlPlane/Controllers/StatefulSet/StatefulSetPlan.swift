@@ -12,6 +12,8 @@ public struct StatefulSetPlan: Sendable, Equatable {
   public var delete: [String] = []
   /// Failed pods among those to delete, which are made anew.
   public var recreate: [String] = []
+  /// The pods that no predecessor holds up. Only their labels are repaired, and only their claims get a new owner.
+  var reached: Set<String> = []
   public var status: Value = [:]
   public var checkAgainAfter: Int64?
 
@@ -26,13 +28,31 @@ public struct StatefulSetPlan: Sendable, Equatable {
   /// - Parameters:
   ///   - pods: those that the StatefulSet controls.
   ///   - update: the name of the template's revision.
+  ///   - hasCurrentRevision: whether the revision that the status calls current still exists.
   public static func decide(
-    _ set: AnyObjectView, pods: [PodView], update: String, now: Timestamp
+    _ set: AnyObjectView, pods: [PodView], update: String, hasCurrentRevision: Bool = true, now: Timestamp
   ) -> StatefulSetPlan {
     var decision = Decision(set, pods, update, now)
+    if !hasCurrentRevision { decision.current = update }
     if !set.isBeingDeleted { decision.run() }
     decision.writeStatus()
     return decision.plan
+  }
+
+  /// `recreate` and `create` in batches of 1, 2, 4 and more ordinals. An error ends the work after its batch, so a
+  /// refused template is not sent for every replica.
+  func batches(in set: AnyObjectView) -> [(delete: [String], create: [Creation])] {
+    let start: Int64 = set.object["spec"]["ordinals"]["start"].integer ?? 0
+    func batch(_ ordinal: Int64) -> Int { Int64.bitWidth - (ordinal - start + 1).leadingZeroBitCount }
+    let deletions: [Int: [String]] = Dictionary(grouping: recreate) { batch(Self.ordinal(of: $0, in: set.name) ?? 0) }
+    let creations: [Int: [Creation]] = Dictionary(grouping: create) { batch($0.ordinal) }
+    return Set(deletions.keys).union(creations.keys).sorted().map { (deletions[$0] ?? [], creations[$0] ?? []) }
+  }
+
+  /// The labels that a pod has lost, or never had before its adoption; nil if it has them. Services select by them.
+  static func missingLabels(of pod: PodView, in set: String) -> Value? {
+    guard pod.labels[podNameLabel].string != pod.name, let ordinal = ordinal(of: pod.name, in: set) else { return nil }
+    return [podNameLabel: Value(pod.name), podIndexLabel: Value("\(ordinal)")]
   }
 
   /// The number in a pod's name; nil for a name that isn't the set's.
@@ -66,8 +86,9 @@ public struct StatefulSetPlan: Sendable, Equatable {
       claim["metadata"]["name"] = Value("\(template["metadata"]["name"].string ?? "")-\(name)")
       claim["metadata"]["namespace"] = Value(set.namespace)
       for label in spec["selector"]["matchLabels"].members { claim["metadata"]["labels"][label.key] = label.value }
-      if spec["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete" {
-        claim["metadata"]["ownerReferences"] = [OwnerReference(controller: set.object).value]
+      if spec["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete", AnyObjectView(claim).controller == nil
+      {
+        claim["metadata"]["ownerReferences"].append(OwnerReference(controller: set.object).value)
       }
       claim.remove("status")
       return claim
@@ -82,6 +103,7 @@ public struct StatefulSetPlan: Sendable, Equatable {
   ) -> Value {
     let name = "\(set.name)-\(ordinal)"
     var metadata: Value = ["name": Value(name), "namespace": Value(set.namespace)]
+    metadata["generateName"] = Value("\(set.name)-")
     for part in ["labels", "annotations", "finalizers"] where !template["metadata"][part].isEmpty {
       metadata[part] = template["metadata"][part]
     }
@@ -94,14 +116,10 @@ public struct StatefulSetPlan: Sendable, Equatable {
     if let service = set.object["spec"]["serviceName"].string, !service.isEmpty {
       spec["subdomain"] = Value(service)
     }
-    for claim in set.object["spec"]["volumeClaimTemplates"].elements {
+    for claim in set.object["spec"]["volumeClaimTemplates"].elements.reversed() {
       let volume = claim["metadata"]["name"].string ?? ""
-      var volumes = spec["volumes"].elements.filter { $0["name"].string != volume }
-      volumes.append([
-        "name": Value(volume),
-        "persistentVolumeClaim": ["claimName": Value("\(volume)-\(name)")],
-      ])
-      spec["volumes"] = .array(volumes)
+      let own: Value = ["name": Value(volume), "persistentVolumeClaim": ["claimName": Value("\(volume)-\(name)")]]
+      spec["volumes"] = .array([own] + spec["volumes"].elements.filter { $0["name"].string != volume })
     }
     return ["apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec]
   }
@@ -112,7 +130,7 @@ extension StatefulSetPlan {
   fileprivate struct Decision {
     let set: AnyObjectView
     let update: String
-    let current: String
+    var current: String
     let now: Timestamp
     let minReadySeconds: Int64
     let start: Int64
@@ -137,7 +155,8 @@ extension StatefulSetPlan {
 
     private var isOrdered: Bool { self.set.object["spec"]["podManagementPolicy"] != "Parallel" }
     private func hasTemplate(_ pod: PodView, _ revision: String) -> Bool {
-      StatefulSetPlan.revision(of: pod, in: set.name) == revision
+      pod.labels[RevisionPlan.hashLabel].string == revision
+        || StatefulSetPlan.revision(of: pod, in: set.name) == revision
     }
     private func isHealthy(_ pod: PodView) -> Bool {
       !pod.isBeingDeleted && pod.phase == .running && pod.isReady
@@ -153,6 +172,14 @@ extension StatefulSetPlan {
       self.set.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"].integer ?? 0
     }
 
+    /// How many of the first ordinals are recreated with the old template. A strategy without `rollingUpdate` has no
+    /// partition, and goes by how far the update has come.
+    private var heldBack: Int64 {
+      if isOnDelete { return 0 }
+      return set.object["spec"]["updateStrategy"]["rollingUpdate"].isNull
+        ? set.object["status"]["currentReplicas"].integer ?? 0 : partition
+    }
+
     mutating func run() {
       guard fill(), shrink(), !isOnDelete else { return }
       roll()
@@ -164,30 +191,26 @@ extension StatefulSetPlan {
     private mutating func fill() -> Bool {
       let known = Dictionary(
         pods.map { ($0.ordinal, $0.pod) }, uniquingKeysWith: { first, _ in first })
-      var isComplete = true
       for ordinal in start..<(start + max(0, min(replicas, Int64(Int32.max)))) {
         guard let pod = known[ordinal] else {
-          // Below the partition pods stay with the old template.
-          let isNew = isOnDelete || ordinal >= start + partition
-          plan.create.append(Creation(ordinal: ordinal, isNew: isNew))
-          isComplete = false
+          plan.create.append(Creation(ordinal: ordinal, isNew: ordinal - start >= heldBack))
           if isOrdered || plan.create.count >= 500 { return false }
           continue
         }
         if pod.isFinished, !pod.isBeingDeleted {
           plan.delete.append(pod.name)
           plan.recreate.append(pod.name)
-          isComplete = false
           if isOrdered { return false }
           continue
         }
+        if !isOrdered || pod.phase == .pending || isAvailable(pod) { plan.reached.insert(pod.name) }
         if isOrdered, !isAvailable(pod) {
           noteWait(pod)
           return false
         }
-        if pod.isBeingDeleted { isComplete = false }
       }
-      return isComplete || !isOrdered
+      // No running pod goes while a wanted one may turn out to be refused.
+      return plan.create.isEmpty && plan.recreate.isEmpty
     }
 
     private mutating func noteWait(_ pod: PodView) {
@@ -205,6 +228,7 @@ extension StatefulSetPlan {
     /// ever.
     private mutating func shrink() -> Bool {
       let condemned = pods.filter { !isWanted($0.ordinal) }.reversed()
+      plan.reached.formUnion(condemned.map(\.pod.name))
       let ailing = condemned.last { !isAvailable($0.pod) }
       for (ordinal, pod) in condemned {
         if pod.isBeingDeleted {
@@ -230,12 +254,10 @@ extension StatefulSetPlan {
     /// Replaces pods of the old template: one, or as many as may be missing.
     private mutating func roll() {
       if maxUnavailable > 1 { return rollSeveral() }
-      // Who isn't there yet isn't well either.
-      guard plan.create.isEmpty, plan.recreate.isEmpty else { return }
       for (ordinal, pod) in pods.reversed() where isWanted(ordinal) && ordinal >= start + partition
       {
         if !hasTemplate(pod, update), !pod.isBeingDeleted {
-          if !plan.delete.contains(pod.name) { plan.delete.append(pod.name) }
+          plan.delete.append(pod.name)
           return
         }
         // One after the other: a pod that isn't well holds up those before it.
@@ -251,30 +273,29 @@ extension StatefulSetPlan {
       }
       let old = wanted.reversed().filter { ordinal, pod in
         ordinal >= start + partition && !hasTemplate(pod, update) && !pod.isBeingDeleted
-          && !plan.delete.contains(pod.name)
       }
       plan.delete += old.prefix(Int(max(0, room))).map(\.pod.name)
     }
 
     mutating func writeStatus() {
-      let standing = pods.filter { !$0.pod.isFinished }
-      let ready = standing.filter { $0.pod.isReady && $0.pod.phase == .running }
-      let updated = standing.filter {
-        hasTemplate($0.pod, update) && !$0.pod.isBeingDeleted
-      }.count
-      var currentCount = standing.filter {
-        hasTemplate($0.pod, current) && !$0.pod.isBeingDeleted
-      }.count
+      let ready: [PodView] = pods.map(\.pod).filter { $0.isReady && $0.phase == .running }
+      let staying: [(ordinal: Int64, pod: PodView)] = pods.filter { !$0.pod.isBeingDeleted }
+      let updated: Int = staying.count { hasTemplate($0.pod, update) }
+      // A pod that the update deletes may vanish at once, and `heldBack` must not bring its old template back.
+      let replaced: Set<String> = Set(plan.delete).subtracting(plan.recreate)
+      var currentCount: Int = staying.count {
+        hasTemplate($0.pod, current) && !(replaced.contains($0.pod.name) && isWanted($0.ordinal))
+      }
       var currentName = current
       let isComplete =
         !isOnDelete && Int64(updated) == replicas && Int64(ready.count) == replicas
-        && standing.count == updated
+        && pods.count == updated
       if isComplete {
         currentName = update
         currentCount = updated
       }
       plan.status["observedGeneration"] = Value(set.generation)
-      plan.status["replicas"] = Value(standing.count)
+      plan.status["replicas"] = Value(pods.count)
       for (name, count) in [
         ("readyReplicas", ready.count), ("currentReplicas", currentCount),
         ("updatedReplicas", updated),
@@ -283,9 +304,10 @@ extension StatefulSetPlan {
       plan.status["updateRevision"] = Value(update)
       plan.status["collisionCount"] = Value(
         set.object["status"]["collisionCount"].integer ?? 0)
-      plan.status["availableReplicas"] = Value(standing.filter { isAvailable($0.pod) }.count)
+      plan.status["availableReplicas"] = Value(
+        ready.count { $0.isAvailable(minReadySeconds: minReadySeconds, now: now) })
       // Whoever becomes available does so by time alone.
-      for (_, pod) in standing where isHealthy(pod) && !isAvailable(pod) { noteWait(pod) }
+      for pod in ready where minReadySeconds > 0 { noteWait(pod) }
       if !set.object["status"]["conditions"].isNull {
         plan.status["conditions"] = set.object["status"]["conditions"]
       }

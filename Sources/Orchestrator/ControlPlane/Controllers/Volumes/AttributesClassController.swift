@@ -1,7 +1,7 @@
 import KubeAPI
 import KubeClient
 
-/// Keeps a deleted VolumeAttributesClass until no claim or volume names it. Admission has added the finalizer.
+/// Keeps a deleted VolumeAttributesClass until no claim or volume names it.
 struct AttributesClassController: Sendable {
   private static let protection: String = "kubernetes.io/vac-protection"
   /// How often a deleted class that is in use is looked at.
@@ -18,8 +18,9 @@ struct AttributesClassController: Sendable {
     (self.classes, client) = (classes, context.client)
     classes.addHandler { queue.add(ObjectKey($0.object)) }
     reconciler = Reconciler(name: "vacprotection", queue: queue, workers: 1, log: context.log) { key in
-      guard let own = classes.get(key).map(AnyObjectView.init), own.isBeingDeleted,
-        own.finalizers.contains(Self.protection)
+      guard let own = classes.get(key).map(AnyObjectView.init),
+        try await !context.restore(protection: Self.protection, of: own, .volumeAttributesClasses),
+        own.isBeingDeleted, own.finalizers.contains(Self.protection)
       else { return }
       func namesClass(_ object: Value) -> Bool { Self.classNames(in: object).contains(Value(key.name)) }
       var isUsed = users.contains { $0.unordered().contains(where: namesClass) }

@@ -3,9 +3,9 @@ import Primitives
 
 /// Which volume a claim gets.
 ///
-/// It takes the smallest free one that does: of its class, with its access modes and labels, and large enough. Where
-/// there is none, the class's provisioner is asked to make one. A class may want to know first where the claim's pod
-/// goes (`WaitForFirstConsumer`): then the scheduler decides, and says so on the claim.
+/// Among the free volumes of its class that have its access modes, labels and size, it takes one with the fewest access
+/// modes, and of those the smallest. Where there is none, the class's provisioner is asked to make one. With
+/// `WaitForFirstConsumer` only the scheduler chooses: it reserves a volume, or names a node for the provisioner.
 /// Source: Kubernetes, "Persistent Volumes", "Storage Classes".
 public enum ClaimPlan: Sendable, Equatable {
   /// The claim and this volume are each other's.
@@ -47,50 +47,68 @@ public enum ClaimPlan: Sendable, Equatable {
   /// - Parameters:
   ///   - volumes: the one that the claim names; or else all of its class.
   ///   - node: where the claim's pod goes, if that is known.
+  ///   - pods: those that use the claim.
   public static func decide(
-    _ claim: VolumeClaimView, volumes: [VolumeView], storageClass: StorageClassView?, node: NodeView?
+    _ claim: VolumeClaimView, volumes: [VolumeView], storageClass: StorageClassView?, node: NodeView?,
+    pods: [PodView] = []
   ) -> ClaimPlan {
     if !claim.volumeName.isEmpty { return keep(claim, volumes.first { $0.name == claim.volumeName }) }
-    if let own = volumes.first(where: { claim.isNamed(by: $0.claim) && !$0.isBeingDeleted && hasMode($0, of: claim) }) {
+    // A copy of a bound claim must not silently get an empty volume.
+    if claim.wasBound {
+      return .lost(
+        .warning("ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"))
+    }
+    if let own = volumes.first(where: { claim.isNamed(by: $0.claim) && mismatch($0, for: claim) == nil }) {
       return .bind(volume: own.name)
     }
-    if storageClass?.waitsForConsumer == true, claim.selectedNode == nil {
-      return .wait(.normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding"))
+    if storageClass?.waitsForConsumer == true {
+      return claim.selectedNode == nil ? .wait(notice(ofWaitFor: pods)) : provision(claim, storageClass)
     }
     let free = volumes.filter { volume in
       volume.fits(claim) && (node.map { volume.isReachable(from: $0) } ?? true)
     }
-    if let best = free.min(by: { ($0.capacity, $0.name) < ($1.capacity, $1.name) }) {
-      return .bind(volume: best.name)
+    func rank(_ volume: VolumeView) -> (Int, Quantity, String) {
+      (Set(volume.object["spec"]["accessModes"].strings).count, volume.capacity, volume.name)
     }
+    if let best = free.min(by: { rank($0) < rank($1) }) { return .bind(volume: best.name) }
     return provision(claim, storageClass)
+  }
+
+  private static func notice(ofWaitFor pods: [PodView]) -> Notice {
+    let names: [String] = pods.filter { $0.nodeName.isEmpty && !$0.isFinished && !$0.isBeingDeleted }.map(\.name)
+    if names.isEmpty {
+      return .normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding")
+    }
+    let noun: String = names.count == 1 ? "pod" : "pods"
+    return .normal("WaitForPodScheduled", "waiting for \(noun) \(names.joined(separator: ",")) to be scheduled")
   }
 
   /// A claim that names its volume, because it has got it or because its author wants no other.
   private static func keep(_ claim: VolumeClaimView, _ volume: VolumeView?) -> ClaimPlan {
     guard let volume else {
-      return claim.object["status"]["phase"] == "Pending"
-        ? .wait(.normal("FailedBinding", "volume \"\(claim.volumeName)\" that the claim names does not exist"))
-        : .lost(.warning("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"))
+      return claim.wasBound
+        ? .lost(.warning("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"))
+        : .wait(.normal("FailedBinding", "volume \"\(claim.volumeName)\" that the claim names does not exist"))
     }
     if volume.claim.isNull, !claim.isBound, let why = mismatch(volume, for: claim) {
       return .wait(.warning("VolumeMismatch", "Cannot bind to requested volume \"\(volume.name)\": \(why)"))
     }
     if volume.claim.isNull || claim.isNamed(by: volume.claim) { return .bind(volume: volume.name) }
-    return claim.isBound
+    return claim.wasBound
       ? .lost(.warning("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly"))
       : .wait(.warning("FailedBinding", "volume \"\(volume.name)\" already bound to a different claim."))
   }
 
-  /// Why a claim can't have the free volume that it names, in Kubernetes' words. Quotas go by the claim's class.
-  private static func mismatch(_ volume: VolumeView, for claim: VolumeClaimView) -> String? {
+  /// Why a claim can't have a volume, in Kubernetes' words. Quotas go by the claim's class, so the classes may differ
+  /// only if an administrator has reserved the volume.
+  static func mismatch(_ volume: VolumeView, for claim: VolumeClaimView) -> String? {
     if volume.isBeingDeleted { return "the volume is marked for deletion \"\(volume.name)\"" }
     let otherMode = hasMode(volume, of: claim) ? nil : "incompatible volumeMode"
     // An operator has recreated the volume that it had.
-    if claim.object["status"]["phase"] == "Lost" { return otherMode }
+    if claim.object["status"]["phase"] == "Lost", claim.wasBound { return otherMode }
     if volume.capacity < claim.size { return "requested PV is too small" }
     let (own, wanted) = (volume.object["spec"], claim.object["spec"])
-    if volume.className != claim.className { return "storageClassName does not match" }
+    if volume.claim.isNull, volume.className != claim.className { return "storageClassName does not match" }
     if (own["volumeAttributesClassName"].string ?? "") != (wanted["volumeAttributesClassName"].string ?? "") {
       return "volumeAttributesClassName does not match"
     }
@@ -104,6 +122,16 @@ public enum ClaimPlan: Sendable, Equatable {
     // A pod that is deleted in the foreground waits for the claims that it owns.
     if pod.nodeName.isEmpty || isOwner && pod.waitsOnlyForFinalizers { return false }
     return pod.claims.contains { $0.claim == claim.name && (isOwner || !$0.isOwn) }
+  }
+
+  /// The event for a claim whose request has grown; nil if its volume was large enough already.
+  static func notice(ofExpanding claim: VolumeClaimView, on volume: VolumeView?) -> Notice? {
+    guard claim.isBound, claim.size > claim.object["status"]["capacity"]["storage"].quantity ?? .zero else {
+      return nil
+    }
+    return volume?.isLocalDirectory == true
+      ? .warning("VolumeResizeFailed", "local volumes can't be expanded: their size is not enforced")
+      : .normal("ExternalExpanding", "waiting for an external controller to expand this PVC")
   }
 
   /// A block device that is taken for a file system would be formatted.
@@ -129,7 +157,8 @@ public enum ClaimPlan: Sendable, Equatable {
     guard let storageClass else {
       return .wait(.warning("ProvisioningFailed", "storageclass.storage.k8s.io \"\(claim.className)\" not found"))
     }
-    guard storageClass.provisioner != StorageClassView.noProvisioner else {
+    // The prefix belongs to in-tree plug-ins, for which no external provisioner would answer.
+    guard !storageClass.provisioner.hasPrefix("kubernetes.io/") else {
       return .wait(.warning("ProvisioningFailed", "no volume plugin matched name: \(storageClass.provisioner)"))
     }
     if storageClass.provisioner == StorageClassView.localProvisioner, claim.selectedNode == nil {
@@ -150,7 +179,13 @@ public enum ClaimPlan: Sendable, Equatable {
     var status = claim.object["status"]
     let spec = volume?.object["spec"] ?? .null
     status["accessModes"] = spec["accessModes"]
-    if volume == nil || status["phase"].string != phase { status["capacity"] = spec["capacity"] }
+    if volume == nil || status["phase"].string != phase {
+      status["capacity"] = spec["capacity"]
+      // The volume's earlier claim left an expansion unfinished. The smaller size makes the node grow the file system.
+      if let size: Quantity = volume?.annotations["volume.alpha.kubernetes.io/pre-resize-capacity"].quantity {
+        status["capacity"]["storage"] = Value(size)
+      }
+    }
     // Later changes are the resizer's to report, too.
     if volume == nil || status["phase"] == "Pending" {
       status["currentVolumeAttributesClassName"] = spec["volumeAttributesClassName"]
@@ -165,26 +200,9 @@ extension PodView {
   var waitsOnlyForFinalizers: Bool { isBeingDeleted && object["metadata"]["deletionGracePeriodSeconds"].integer == 0 }
 }
 
-/// The phase of a volume. Source: Kubernetes, "Persistent Volumes", phase.
-public enum VolumePhase: String, Sendable {
-  case available = "Available"
-  case bound = "Bound"
-  /// Its claim is gone; what is on it isn't.
-  case released = "Released"
+extension VolumeClaimView {
+  static let bindCompletedKey: String = "pv.kubernetes.io/bind-completed"
 
-  /// - Parameter claim: the claim of the name that the volume's `claimRef` has, if there is one.
-  public static func decide(_ volume: VolumeView, claim: VolumeClaimView?) -> VolumePhase {
-    if volume.claim.isNull { return .available }
-    guard let claim, claim.isNamed(by: volume.claim) else {
-      // Without a uid it is kept for a claim that is still to come.
-      return volume.claim["uid"].isEmpty ? .available : .released
-    }
-    if claim.volumeName == volume.name { return .bound }
-    // It was made for a claim that has got another meanwhile: its provisioner deletes it.
-    let isSurplus =
-      !claim.volumeName.isEmpty && volume.claim["uid"].string == claim.uid
-      && volume.annotations.has("pv.kubernetes.io/provisioned-by")
-      && volume.object["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-    return isSurplus ? .released : .available
-  }
+  /// Whether the claim has had a volume. The annotation outlasts a backup and restore, and the phase doesn't.
+  var wasBound: Bool { annotations.has(Self.bindCompletedKey) || isBound && !volumeName.isEmpty }
 }

@@ -19,8 +19,10 @@ struct VolumeController: Sendable {
   private static let reclaimTime: Duration = .seconds(3)
   /// Provisioners that are built on older libraries read only this.
   private static let betaProvisionerKey: String = "volume.beta.kubernetes.io/storage-provisioner"
-  private static let boundKey = "pv.kubernetes.io/bind-completed"
-  private static let boundByControllerKey = "pv.kubernetes.io/bound-by-controller"
+  /// How long a pod is unscheduled before its claims say that they wait for it.
+  private static let schedulingTime: Duration = .seconds(15)
+  /// An index of claims by the volume that they name.
+  private static let byVolume: String = "volume"
 
   init(_ context: ControllerContext) {
     self.context = context
@@ -37,6 +39,7 @@ struct VolumeController: Sendable {
         claims.add(ObjectKey(claim))
       }
     }
+    context.informer(.volumeClaims).addIndex(Self.byVolume) { [VolumeClaimView($0).volumeName] }
     context.informer(.volumeClaims).addHandler { change in
       let claim = VolumeClaimView(change.object)
       claims.add(ObjectKey(claim.object))
@@ -45,11 +48,8 @@ struct VolumeController: Sendable {
         volumes.add(ObjectKey(volume))
       }
       if case .updated(let old, _) = change, claim.size > VolumeClaimView(old).size {
-        let notice: ClaimPlan.Notice =
-          context.informer(.volumes).get(name: claim.volumeName).map(VolumeView.init)?.isLocalDirectory == true
-          ? .warning("VolumeResizeFailed", "local volumes can't be expanded: their size is not enforced")
-          : .normal("ExternalExpanding", "waiting for an external controller to expand this PVC")
-        Self.tell(notice, claim, context)
+        let volume: VolumeView? = context.informer(.volumes).get(name: claim.volumeName).map(VolumeView.init)
+        Self.tell(ClaimPlan.notice(ofExpanding: claim, on: volume), claim, context)
       }
     }
     context.informer(.volumes).addHandler { change in
@@ -57,6 +57,9 @@ struct VolumeController: Sendable {
       volumes.add(ObjectKey(volume.object))
       if case .updated(let old, _) = change, VolumeView(old).claim != volume.claim {
         claims.add(VolumeView(old).claimKey)
+      }
+      for claim in context.informer(.volumeClaims).unordered(index: Self.byVolume, volume.name) {
+        claims.add(ObjectKey(claim))
       }
       guard volume.claim.isNull else { return claims.add(volume.claimKey) }
       addWaiting(of: volume.className)
@@ -70,8 +73,10 @@ struct VolumeController: Sendable {
       let pod = PodView(change.object)
       var isGone = pod.waitsOnlyForFinalizers
       if case .deleted = change { isGone = true }
-      guard isGone else { return }
-      for (_, claim, _) in pod.claims { claims.add(ObjectKey(namespace: pod.namespace, name: claim)) }
+      guard isGone || pod.nodeName.isEmpty else { return }
+      for (_, claim, _) in pod.claims {
+        claims.add(ObjectKey(namespace: pod.namespace, name: claim), after: isGone ? .zero : Self.schedulingTime)
+      }
     }
   }
 
@@ -87,7 +92,12 @@ struct VolumeController: Sendable {
 
   private static func reconcile(claim key: ObjectKey, _ context: ControllerContext) async throws {
     guard let claim = context.informer(.volumeClaims).get(key).map(VolumeClaimView.init) else { return }
-    if claim.isBeingDeleted { return try await release(claim, context) }
+    if try await context.restore(protection: VolumeClaimView.protection, of: claim, .volumeClaims) { return }
+    if claim.isBeingDeleted {
+      try await release(claim, context)
+      // A deleted claim takes no new volume, but its pods may go on using the one that it has.
+      guard claim.wasBound, isHeld(claim, by: users(of: claim, context)) else { return }
+    }
     let plan = plan(for: claim, context)
     switch plan {
     case .bind(let name):
@@ -100,6 +110,9 @@ struct VolumeController: Sendable {
       try await context.client.update(.volumeClaims, marked)
       tell(plan.notice, claim, context)
     case .wait(let notice):
+      if claim.object["status"]["phase"] != "Pending", !claim.wasBound {
+        return try await write("Pending", nil, of: claim, context)
+      }
       let classes = context.informer(.storageClasses).list().map(StorageClassView.init)
       guard let name = ClaimPlan.lateDefault(for: claim, among: classes) else { return tell(notice, claim, context) }
       var updated = claim.object
@@ -108,7 +121,9 @@ struct VolumeController: Sendable {
     case .lost(let notice):
       guard claim.object["status"]["phase"] != "Lost" else { return }
       // The cache of volumes may be behind that of claims.
-      if let volume = try await context.findCurrent(.volumes, name: claim.volumeName).map(VolumeView.init) {
+      if !claim.volumeName.isEmpty,
+        let volume = try await context.findCurrent(.volumes, name: claim.volumeName).map(VolumeView.init)
+      {
         guard case .lost = ClaimPlan.decide(claim, volumes: [volume], storageClass: nil, node: nil) else { return }
       }
       try await write("Lost", nil, of: claim, context)
@@ -120,8 +135,7 @@ struct VolumeController: Sendable {
     let storageClass: StorageClassView? = context.informer(.storageClasses).get(name: claim.className).map(
       StorageClassView.init)
     // The scheduler chooses for a claim that waits for its pod.
-    let mayChoose: Bool =
-      claim.volumeName.isEmpty && (storageClass?.waitsForConsumer != true || claim.selectedNode != nil)
+    let mayChoose: Bool = claim.volumeName.isEmpty && storageClass?.waitsForConsumer != true
     // In this order, a volume that is reserved meanwhile is in one of the lists.
     let free: [Value] =
       mayChoose ? context.informer(.volumes).unordered(index: ControllerContext.byFreeClass, claim.className) : []
@@ -133,7 +147,16 @@ struct VolumeController: Sendable {
     return ClaimPlan.decide(
       claim, volumes: volumes.map(VolumeView.init),
       storageClass: storageClass,
-      node: claim.selectedNode.flatMap { context.informer(.nodes).get(name: $0) }.map(NodeView.init))
+      node: claim.selectedNode.flatMap { context.informer(.nodes).get(name: $0) }.map(NodeView.init),
+      pods: claim.volumeName.isEmpty ? users(of: claim, context).map(PodView.init) : [])
+  }
+
+  private static func users(of claim: VolumeClaimView, _ context: ControllerContext) -> [Value] {
+    context.informer(.pods).list(index: ControllerContext.byClaim, claim.key)
+  }
+
+  private static func isHeld(_ claim: VolumeClaimView, by pods: [Value]) -> Bool {
+    pods.contains { ClaimPlan.isHeld(claim, by: PodView($0)) }
   }
 
   private func remind() async {
@@ -146,11 +169,11 @@ struct VolumeController: Sendable {
   }
 
   private static func tell(
-    _ notice: ClaimPlan.Notice?, _ claim: VolumeClaimView, _ context: ControllerContext
+    _ notice: ClaimPlan.Notice?, _ subject: some ObjectView, _ context: ControllerContext
   ) {
     guard let notice else { return }
     context.events.record(
-      claim.object, notice.isWarning ? .warning : .normal, reason: notice.reason, message: notice.message)
+      subject.object, notice.isWarning ? .warning : .normal, reason: notice.reason, message: notice.message)
   }
 
   /// Makes both name each other: first the volume, which only one claim can have.
@@ -159,13 +182,15 @@ struct VolumeController: Sendable {
   ) async throws {
     if volume.claim["uid"].string != claim.uid {
       var updated = volume.object
-      if updated["spec"]["claimRef"].isNull { updated["metadata"]["annotations"][boundByControllerKey] = "yes" }
+      if updated["spec"]["claimRef"].isNull {
+        updated["metadata"]["annotations"][VolumePlan.boundByControllerKey] = "yes"
+      }
       updated["spec"]["claimRef"] = claim.reference
       try await context.client.update(.volumes, updated)
     }
     var updated = claim.object
-    if claim.volumeName.isEmpty { updated["metadata"]["annotations"][boundByControllerKey] = "yes" }
-    updated["metadata"]["annotations"][boundKey] = "yes"
+    if claim.volumeName.isEmpty { updated["metadata"]["annotations"][VolumePlan.boundByControllerKey] = "yes" }
+    updated["metadata"]["annotations"][VolumeClaimView.bindCompletedKey] = "yes"
     updated["spec"]["volumeName"] = Value(volume.name)
     if updated != claim.object { updated = try await context.client.update(.volumeClaims, updated) }
     try await write("Bound", volume, of: VolumeClaimView(updated), context)
@@ -183,10 +208,9 @@ struct VolumeController: Sendable {
   /// Lets a deleted claim go once no pod uses it.
   private static func release(_ claim: VolumeClaimView, _ context: ControllerContext) async throws {
     guard claim.finalizers.contains(VolumeClaimView.protection) else { return }
-    func isUsed(by pods: [Value]) -> Bool { pods.contains { ClaimPlan.isHeld(claim, by: PodView($0)) } }
-    if isUsed(by: context.informer(.pods).list(index: ControllerContext.byClaim, claim.key)) { return }
+    if isHeld(claim, by: users(of: claim, context)) { return }
     // The cache may lag, and what a volume holds can't be had again.
-    if isUsed(by: try await context.client.list(.pods, namespace: claim.namespace)["items"].elements) {
+    if isHeld(claim, by: try await context.client.list(.pods, namespace: claim.namespace)["items"].elements) {
       return Recheck.request()
     }
     try await context.remove(finalizer: VolumeClaimView.protection, from: claim, .volumeClaims)
@@ -198,21 +222,26 @@ struct VolumeController: Sendable {
     volume key: ObjectKey, _ context: ControllerContext, queue: WorkQueue<ObjectKey>
   ) async throws {
     guard let volume = context.informer(.volumes).get(key).map(VolumeView.init) else { return }
+    if try await context.restore(protection: VolumeView.protection, of: volume, .volumes) { return }
     let claim = try await holder(of: volume, context)
     let phase = VolumePhase.decide(volume, claim: claim)
-    if phase == .available, let claim, !claim.volumeName.isEmpty, volume.annotations.has(boundByControllerKey),
-      volume.claim["uid"].string == claim.uid
+    if let claim, claim.volumeName.isEmpty, claim.isNamed(by: volume.claim), !volume.isBeingDeleted,
+      let why: String = ClaimPlan.mismatch(volume, for: claim)
     {
-      // It was reserved for a claim that has got another.
-      var freed = volume.object
-      freed["spec"].remove("claimRef")
-      freed["metadata"]["annotations"].remove(boundByControllerKey)
-      try await context.client.update(.volumes, freed)
+      let message: String = "Cannot bind PersistentVolume \"\(volume.name)\" to \"\(claim.key)\": \(why)"
+      tell(.warning("VolumeMismatch", message), volume, context)
+      tell(.warning("VolumeMismatch", message), claim, context)
+    }
+    if let freed: VolumeView = VolumePlan.unbound(volume, from: claim) {
+      try await context.client.update(.volumes, freed.object)
     } else if volume.object["status"]["phase"].string != phase.rawValue {
       var updated = volume.object
       updated["status"]["phase"] = Value(phase.rawValue)
       updated["status"]["lastPhaseTransitionTime"] = Value(Timestamp.now)
+      let failure: ClaimPlan.Notice? = phase == .failed ? VolumePlan.reclaimFailure(of: volume) : nil
+      updated["status"]["message"] = failure.map { Value($0.message) } ?? .null
       try await context.client.update(.volumes, updated, subresource: "status")
+      tell(failure, volume, context)
     } else if volume.isBeingDeleted, phase != .bound, volume.finalizers.contains(VolumeView.protection) {
       if phase == .released, volume.isLocalDirectory,
         let since = volume.object["status"]["lastPhaseTransitionTime"].timestamp,
@@ -224,14 +253,15 @@ struct VolumeController: Sendable {
     }
   }
 
-  /// The claim of the name that a volume knows. Only the API server itself can say that there is none.
+  /// The claim of the name that a volume knows. Only the API server itself can say that there is none, or that
+  /// it doesn't use a deleted volume.
   private static func holder(
     of volume: VolumeView, _ context: ControllerContext
   ) async throws -> VolumeClaimView? {
     if volume.claim.isNull { return nil }
     let (namespace, name) = (volume.claim["namespace"].string ?? "", volume.claim["name"].string ?? "")
     if let known = context.informer(.volumeClaims).get(namespace: namespace, name: name).map(VolumeClaimView.init),
-      known.isNamed(by: volume.claim)
+      known.isNamed(by: volume.claim), !volume.isBeingDeleted || !known.volumeName.isEmpty
     {
       return known
     }
@@ -239,12 +269,16 @@ struct VolumeController: Sendable {
   }
 }
 
-extension VolumeView {
-  /// Whether a node's own provisioner has made it.
-  fileprivate var isLocalDirectory: Bool {
-    annotations["pv.kubernetes.io/provisioned-by"].string == StorageClassView.localProvisioner
+extension ControllerContext {
+  /// Adds a protection finalizer that a live object lacks. Admission adds it only at creation, and an update that
+  /// replaces the whole object drops it.
+  ///
+  /// - Returns: whether the object was changed; an event of its informer follows.
+  func restore(protection: String, of object: some ObjectView, _ type: ResourceType) async throws -> Bool {
+    if object.isBeingDeleted || object.finalizers.contains(protection) { return false }
+    var protected: Value = object.object
+    protected["metadata"]["finalizers"].append(Value(protection))
+    try await client.update(type, protected)
+    return true
   }
-
-  /// The claim that `claimRef` names; empty for none.
-  var claimKey: ObjectKey { ObjectKey(namespace: claim["namespace"].string ?? "", name: claim["name"].string ?? "") }
 }

@@ -50,6 +50,25 @@ extension LaggingControllerTests {
     }
   }
 
+  @Test func `takes a claim back from a pod that is wanted again, and restores its protection`() async throws {
+    try await withContext { context, api in
+      var set: Value = try await createSet(api)
+      set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] = "Delete"
+      var pod: Value = StatefulSetPlan.pod(of: AnyObjectView(set), 0, template: [:], revision: "")
+      (pod["metadata"]["uid"], pod["metadata"]["deletionTimestamp"]) = ("pod", Value(Timestamp.now))
+      var claim: Value = try await api.create(
+        .volumeClaims, namespace: "default", StatefulSetPlan.claims(of: AnyObjectView(set), pod: "db-0")[0])
+      context.informer(.volumeClaims).replaceAll(by: [claim])
+      claim["metadata"]["ownerReferences"] = [OwnerReference(controller: pod).value]
+      claim["metadata"].remove("finalizers")
+      claim = try await api.update(.volumeClaims, claim)
+      _ = try await context.restore(protection: VolumeClaimView.protection, of: AnyObjectView(claim), .volumeClaims)
+      try await StatefulSetController.keepClaims(of: [PodView(pod)], reached: [], AnyObjectView(set), context)
+      let kept: AnyObjectView = AnyObjectView(try await api.get(.volumeClaims, namespace: "default", name: "data-db-0"))
+      #expect(kept.ownerReferences.isEmpty && kept.finalizers == [VolumeClaimView.protection])
+    }
+  }
+
   @Test(
     "replaces no pod whose revision has the template under another name",
     arguments: ["unseen", "unseen orphan", "duplicate"])

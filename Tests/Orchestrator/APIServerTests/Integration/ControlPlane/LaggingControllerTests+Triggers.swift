@@ -36,7 +36,7 @@ extension LaggingControllerTests {
     return found.filter { $0 != "end" }
   }
 
-  @Test func `makes an ephemeral claim once, and none for a deleted pod`() async throws {
+  @Test func `makes an ephemeral claim once, none for a deleted pod, and reports a foreign one`() async throws {
     try await withContext { context, api in
       for name in ["live", "deleted"] {
         var user = pod(["name": Value(name)], node: "n")
@@ -46,11 +46,15 @@ extension LaggingControllerTests {
       }
       context.informer(.pods).store(try await api.delete(.pods, namespace: "default", name: "deleted"))
       for name in ["live", "live", "deleted"] {
-        try await EphemeralVolumeController.reconcile(ObjectKey(namespace: "default", name: name), context)
+        try await EphemeralVolumeController.reconcile(
+          ObjectKey(namespace: "default", name: name), context, context.events)
         context.informer(.volumeClaims).replaceAll(by: try await api.list(.volumeClaims)["items"].elements)
       }
       #expect(try await api.listMetadata(.volumeClaims).map(\.name) == ["live-data"])
-      #expect(try await messages(context) == [])
+      context.informer(.volumeClaims).replaceAll(by: [["metadata": ["name": "live-data", "namespace": "default"]]])
+      try await EphemeralVolumeController.reconcile(
+        ObjectKey(namespace: "default", name: "live"), context, context.events)
+      #expect(try await messages(context).map { $0.hasSuffix("(pod is not owner)") } == [true])
     }
   }
 
