@@ -21,6 +21,7 @@ final class DataChecker {
         story.check(claim.spec["volumeName"].string != object.name, .dataStays, claim, "has a released volume")
       }
     }
+    if write.kind == "Pod", write.isRemoval { checkClaim(after: write) }
     guard write.kind == "PersistentVolumeClaim" else { return }
     if object.status["phase"] == "Bound", let volume = volume(of: object) {
       story.check(
@@ -36,6 +37,19 @@ final class DataChecker {
       let binding: Write? = state.history(of: pod.uid).first { !PodView($0.new).nodeName.isEmpty }
       story.check(binding?.revision ?? .max > deletion.revision, .dataStays, object, "is gone, and \(pod.name) uses it")
     }
+  }
+
+  /// A pod that its StatefulSet wants again doesn't take its claim along.
+  private func checkClaim(after removal: Write) {
+    let pod: AnyObjectView = removal.object
+    guard let claim = state.find("PersistentVolumeClaim", pod.namespace, named: "data-\(pod.name)"),
+      claim.controllerUID == pod.uid, let set = state.find(uid: pod.controllerUID), !set.isBeingDeleted
+    else { return }
+    let past: Past = Past(state: state, story: story, write: removal)
+    let wasSurplus: Bool = past.versions(of: set.uid).contains {
+      !StatefulSetRules.ordinals($0.spec).contains(StatefulSetRules.ordinal(pod))
+    }
+    story.check(wasSurplus || claim.isBeingDeleted, .dataStays, claim, "goes with \(pod.name), which is wanted")
   }
 
   private func volume(of claim: AnyObjectView) -> AnyObjectView? {

@@ -8,6 +8,7 @@ struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
+    case harmfulDaemon, statefulSetMistake
 
     /// The activities of a run that names none. `replace` only repeats one step of `deployment`, to reach its races.
     static let usual: [Activity] = allCases.filter { $0 != .replace }
@@ -29,6 +30,8 @@ struct User {
     case .replace: try await replaceDeployment()
     case .statefulSet: try await useStatefulSet()
     case .daemonSet: try await useDaemonSet()
+    case .harmfulDaemon: try await releaseHarmfulDaemon()
+    case .statefulSetMistake: try await mishandleStatefulSet()
     case .job: try await useJob()
     case .cronJob: try await useCronJob()
     case .placement: try await placePods()

@@ -16,16 +16,22 @@ struct DaemonSetRules: WorkloadRules {
     pods.filter { $0.isActive && $0.uid != pod.uid && Self.node(of: $0) == Self.node(of: pod) }
   }
 
-  /// The active pods, grouped by node, for the nodes that needed a pod in every state the controller may have seen.
-  private func groups(like pod: PodView, _ spec: Value, _ pods: [PodView]) -> [[PodView]] {
+  /// Whether a node took the template's pods in every state that the controller may have seen.
+  private func needsPod(_ node: String, like pod: PodView, _ spec: Value) -> Bool {
     var model: Value = pod.object
     model["spec"]["nodeSelector"] = spec["template"]["spec"]["nodeSelector"]
-    return past.state.all("Node").map(\.name)
-      .filter { name in !past.ever(node: name) { $0.map(Placement(pod: PodView(model)).suits) != true } }
-      .map { name in pods.filter { $0.isActive && Self.node(of: $0) == name } }
+    return !past.ever(node: node) { $0.map(Placement(pod: PodView(model)).suits) != true }
   }
 
-  /// A suitable node gets one pod. At most `maxSurge` nodes have a second one that is not yet available.
+  /// The active pods, grouped by node, for the nodes that need or have one. A node with a pod counts whatever its
+  /// taints are: users rely on a bad update taking down at most `maxUnavailable` nodes.
+  private func groups(like pod: PodView, _ spec: Value, _ pods: [PodView]) -> [[PodView]] {
+    let active: [String: [PodView]] = Dictionary(grouping: pods.filter(\.isActive), by: Self.node)
+    let empty: Int = past.state.all("Node").count { active[$0.name] == nil && needsPod($0.name, like: pod, spec) }
+    return Array(active.values) + Array(repeating: [], count: empty)
+  }
+
+  /// A suitable node gets one pod. At most `maxSurge` nodes have an unready new pod beside an available old one.
   func allowsCreation(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
     guard pod.hasTemplate(of: spec), past.ever(node: Self.node(of: pod), { $0.map(Placement(pod: pod).suits) == true })
     else { return false }
@@ -35,7 +41,8 @@ struct DaemonSetRules: WorkloadRules {
       group.contains { $0.hasTemplate(of: spec) && !$0.isReady }
         && group.contains { !$0.hasTemplate(of: spec) && !past.mayBeUnavailable($0, spec) }
     }
-    return !others.contains { $0.hasTemplate(of: spec) } && surging < limit("maxSurge", spec)
+    let isServed: Bool = others.contains { !past.mayBeUnavailable($0, spec) }
+    return !others.contains { $0.hasTemplate(of: spec) } && (isServed ? surging : 0) < limit("maxSurge", spec)
   }
 
   func allowsDeletion(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
@@ -49,7 +56,9 @@ struct DaemonSetRules: WorkloadRules {
     if pod.isFinished || isUnwanted || isDouble { return true }
     guard spec["updateStrategy"]["type"] != "OnDelete", !pod.hasTemplate(of: spec) else { return false }
     if past.mayBeUnavailable(pod, spec) { return true }
-    if surges { return others.contains { past.mayBeAvailable($0, spec) } }
+    if surges {
+      return others.contains { past.mayBeAvailable($0, spec) } || !needsPod(Self.node(of: pod), like: pod, spec)
+    }
     let unserved: Int = groups(like: pod, spec, pods).count { !$0.contains { past.mayBeAvailable($0, spec) } }
     return unserved < limit("maxUnavailable", spec)
   }

@@ -27,8 +27,21 @@ struct StatefulSetRules: WorkloadRules {
   func allowsCreation(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
     Self.ordinals(spec).contains(Self.ordinal(pod)) && pod.claims.first?.claim == "data-\(pod.name)"
       && pod.spec["hostname"].string == pod.name
-      && (Self.isBelowPartition(pod, spec) ? keepsTemplate(pod) : pod.hasTemplate(of: spec))
+      && hasRightTemplate(pod, spec, pods)
       && !(isOrdered(spec) && unavailable(spec, pods).contains { $0 < Self.ordinal(pod) })
+  }
+
+  /// Without a partition, an update that hasn't reached the first pods must not break one that is recreated.
+  private func hasRightTemplate(_ pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
+    guard spec["updateStrategy"] == ["type": "RollingUpdate"] else {
+      return Self.isBelowPartition(pod, spec) ? keepsTemplate(pod) : pod.hasTemplate(of: spec)
+    }
+    return past.versions(of: pod.controllerUID).contains { set in
+      func isOld(_ pod: PodView) -> Bool { pod.labels["controller-revision-hash"] == set.status["currentRevision"] }
+      let isReached: Bool =
+        Self.ordinal(pod) >= Self.ordinals(spec).lowerBound + pods.count { $0.isServing && isOld($0) }
+      return isOld(pod) || pod.hasTemplate(of: spec) && (isReached || !past.isExact)
+    }
   }
 
   /// A pod that has always been below the partition is recreated as it was.
