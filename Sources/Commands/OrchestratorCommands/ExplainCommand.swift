@@ -148,10 +148,14 @@ struct ExplainCommand: AsyncParsableCommand {
     let devices: DynamicResources? = await DynamicResources.read(for: wanted, version: client.servedVersion.current) {
       try await client.list($0)["items"].elements
     }
+    let group: SpreadGroup = await SpreadGroup.read(for: wanted) {
+      try await client.list($0, namespace: wanted.namespace)["items"].elements
+    }
     let explanation = try await Explanation(
       anew: wanted, nodes: all(.nodes), pods: all(.pods), namespaces: all(.namespaces),
       budgets: all(.disruptionBudgets), claims: all(.volumeClaims, in: wanted.namespace), volumes: all(.volumes),
-      classes: all(.storageClasses), catalog: StorageCatalog(storage), devices: devices)
+      classes: all(.storageClasses), catalog: StorageCatalog(storage), devices: devices, spreadGroup: group,
+      version: client.servedVersion.current)
     var text = explanation.text + note
     if !wanted.nodeName.isEmpty { text += "\nThe pod is on \(wanted.nodeName)." }
     if wanted.isFinished { text += "\nThe pod has ended (\(wanted.phase.rawValue))." }

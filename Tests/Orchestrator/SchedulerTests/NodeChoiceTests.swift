@@ -22,8 +22,10 @@ import Testing
   @Test(arguments: ["Honor", "Ignore"]) func `a spread counts the nodes that the pod selects`(policy: String) {
     var snapshot = snapshot(["a", "b"])
     snapshot.place(RandomObjects.pod("first", cpu: "0"), on: "a")
+    let unlabeled: Value = ["matchExpressions": [["key": "app", "operator": "DoesNotExist"]]]
     let rule: Value = [
-      "topologyKey": Value(Topology.zoneKey), "maxSkew": 1, "labelSelector": [:], "nodeAffinityPolicy": Value(policy),
+      "topologyKey": Value(Topology.zoneKey), "maxSkew": 1, "labelSelector": unlabeled,
+      "nodeAffinityPolicy": Value(policy),
     ]
     let spec: Value = ["nodeSelector": [Topology.zoneKey: "a"], "topologySpreadConstraints": [rule]]
     #expect(feasible(spec, snapshot) == (policy == "Honor" ? ["a"] : []))
@@ -48,13 +50,16 @@ import Testing
     #expect(feasible(spec, snapshot) == ["c"])
   }
 
-  @Test func `preemption compares a hundred nodes`() {
+  @Test func `preemption compares a hundred nodes, and more while each would violate a budget`() {
     var snapshot = snapshot((100...200).map(String.init))
     for number in 100...200 {
       var pod = RandomObjects.pod("p\(number)", cpu: "1").object
       pod["spec"]["priority"] = Value(-number)
+      if number < 200 { pod["metadata"]["labels"]["app"] = "guarded" }
       snapshot.place(PodView(pod), on: String(number))
     }
     #expect(Preemption.decide(RandomObjects.pod("new", cpu: "1"), snapshot)?.node == "199")
+    let budget: Value = ["spec": ["selector": ["matchLabels": ["app": "guarded"]]]]
+    #expect(Preemption.decide(RandomObjects.pod("new", cpu: "1"), snapshot, budgets: [budget])?.node == "200")
   }
 }

@@ -44,7 +44,11 @@ import Testing
         ScheduleResult.decide(pod, snapshot, sampling: &sampling), ScheduleResult.decide(pod, snapshot)
       )
       #expect(narrowed.outcome == full.outcome)
-      #expect(full.statuses.map(\.reasons) == snapshot.order.map { reasons(against: $0, pod, snapshot) ?? [] })
+      let (named, unnamed) = (PodInfo(pod).namedNodes, ["node(s) didn't satisfy plugin(s) [NodeAffinity]"])
+      let expected = snapshot.order.map { slot in
+        reasons(against: slot, pod, snapshot).map { named?.contains(snapshot.infos[slot].name) == false ? unnamed : $0 }
+      }
+      #expect(full.statuses.map(\.reasons) == expected.map { $0 ?? [] })
     }
   }
 

@@ -80,6 +80,58 @@ import Testing
     #expect(core.woken.map(\.key.name) == ["urgent"])
   }
 
+  private func pod(_ name: String, cpu: Value = "1", priority: Value = 0) -> PodView {
+    var pod = RandomObjects.pod(name, cpu: cpu).object
+    pod["spec"]["priority"] = priority
+    return PodView(pod)
+  }
+
+  /// Each node is filled by one pod, which has the node's name.
+  private func fullCore(_ names: String...) -> SchedulingCore {
+    var core = SchedulingCore()
+    for name in names {
+      core.set(node: NodeView(["metadata": ["name": Value(name)], "status": ["allocatable": ["cpu": "1"]]]), now: now)
+      schedule(pod(name), &core)
+    }
+    return core
+  }
+
+  @Test func `free room goes by priority and then by age, whatever the names and pauses`() {
+    var core = fullCore("n")
+    schedule(pod("humble", priority: -1), &core)
+    for name in ["old", "new", "old", "old"] { schedule(pod(name), &core) }
+    core.remove(pod("n"), isGone: true, now: now)
+    #expect(core.woken.map(\.key.name) == ["old", "new", "humble"])
+    #expect(core.woken.allSatisfy { $0.delay == .zero })
+  }
+
+  @Test func `a preemptor waits for a victim that the cache still shows, until a more urgent pod takes over`() {
+    var core = fullCore("n")
+    let (high, top) = (pod("high", priority: 1), pod("top", priority: 2))
+    #expect(schedule(high, &core)?.preemption?.victims.count == 1)
+    core.noteEviction(of: pod("n"))
+    let waiting = schedule(high, &core)
+    #expect(waiting?.nominee == "n" && waiting?.message.hasSuffix("terminating pod on the nominated node.") == true)
+    #expect(schedule(top, &core)?.preemption == Preemption(node: "n", victims: []))
+    #expect(core.woken.first?.key.name == "high")
+    #expect(schedule(high, &core)?.nominee == nil)
+  }
+
+  @Test func `an adopted nomination holds until its node is no use, and a terminating pod isn't preempted again`() {
+    var core = fullCore("a", "b")
+    var (victim, high) = (pod("b").object, pod("high", priority: 1).object)
+    (victim["spec"]["nodeName"], victim["metadata"]["deletionTimestamp"]) = ("b", "2026-01-01T00:00:00Z")
+    victim["status"]["conditions"] = [.disruptionTarget(reason: "PreemptionByScheduler", message: "")]
+    core.set(bound: PodView(victim), now: now)
+    high["status"]["nominatedNodeName"] = "b"
+    core.adoptNomination(of: PodView(high), now: now)
+    #expect(schedule(PodView(high), &core)?.nominee == "b")
+
+    core.set(node: NodeView(["metadata": ["name": "b"], "status": ["allocatable": ["cpu": "500m"]]]), now: now)
+    #expect(schedule(PodView(high), &core)?.nominee == "a")
+    #expect(schedule(pod("small", cpu: "500m", priority: 1), &core)?.preemption == Preemption(node: "b", victims: []))
+  }
+
   @Test func `a claim's change wakes its pod alone`() {
     var core = SchedulingCore()
     for name in ["a", "b"] {

@@ -15,11 +15,18 @@ import Testing
 ///   every node's verdict and the outcome, and counts the pod where it goes.
 ///   `owner=ReplicaSet/web` names its controller.
 ///   Its labels, priority and pod affinity terms can stand as JSON in its input: `{"labels", "spec"}`.
+///   Shorter: `app=web priority=1 image=NAME started=SECONDS volume=CLAIM deleting`, and `avoid=`, `near=`, `spread=` or
+///   `soft-spread=` with `APP:TOPOLOGY-KEY`.
+/// - `try NAME ...` decides without counting the pod; `run NAME node=NODE ...` counts a pod without a decision.
+/// - `given` takes commands that print nothing, one on each line. `reset` empties the cluster.
+/// - `version 1.34` chooses the scores. `service APP` adds a Service, and `controller APP` gives owners a selector.
+///   A node takes `image=NAME=MIB`, and `zone=ZONE` for the standard labels of host and zone.
 /// - `preempt NAME ...` prints which pods would make room, and for that `budget app=web allowed=1` protects all but
 ///   one.
 /// - `nominate NAME NODE ...` keeps room on a node.
 /// - `explain NAME ...` prints what `martlet explain` prints, and counts the pod nowhere.
-/// - `storage` gives claims, volumes and classes as JSON: `{"claims": [], "volumes": [], "classes": []}`.
+/// - `storage` gives claims, volumes and classes as JSON: `{"claims": [], "volumes": [], "classes": []}`, and the
+///   kinds of CSI under their plurals.
 /// - `class NAME`, `slice NAME node=NODE pool=POOL generation=1 of=1 devices=COUNT` and `claim NAME` take a spec as YAML.
 ///   A pod uses them by `claim=NAME`. `written POD` carries out and prints its plan; `free CLAIM` deallocates.
 /// - `finish NAME` takes a pod away; `show` prints what each node carries.
@@ -36,6 +43,8 @@ private struct World {
   var snapshot = ClusterSnapshot()
   var budgets: [Value] = []
   var inventory = DeviceInventory()
+  var services: [Value] = []
+  var controller: Value?
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
     let name = command.arguments.first ?? ""
@@ -43,6 +52,27 @@ private struct World {
     case "node":
       snapshot.set(node: NodeView(Self.node(command)))
       return ""
+    case "given":
+      return try command.input.split(separator: "\n").map { try perform(GoldenCommand(text: String($0))) }.joined()
+    case "reset":
+      self = World()
+      return ""
+    case "version":
+      snapshot.version = try #require(KubernetesVersion(name))
+      return ""
+    case "service":
+      services.append(["spec": ["selector": ["app": Value(name)]]])
+      return ""
+    case "controller":
+      controller = ["spec": ["selector": ["matchLabels": ["app": Value(name)]]]]
+      return ""
+    case "run":
+      let pod = PodView(CachedPod.trim(try Self.wholePod(command)))
+      snapshot.place(pod, on: pod.nodeName)
+      return ""
+    case "try":
+      var copy = self
+      return copy.schedule(PodView(CachedPod.trim(try Self.wholePod(command))))
     case "remove-node":
       snapshot.remove(node: name)
       return ""
@@ -52,6 +82,12 @@ private struct World {
         claims: input["claims"].elements.map(VolumeClaimView.init),
         volumes: input["volumes"].elements.map(VolumeView.init),
         classes: input["classes"].elements.map(StorageClassView.init))
+      var lists: [ResourceType: [Value]] = [
+        .volumeClaims: input["claims"].elements, .volumes: input["volumes"].elements,
+        .storageClasses: input["classes"].elements,
+      ]
+      for type in StorageCatalog.types where lists[type] == nil { lists[type] = input[type.plural].elements }
+      snapshot.storage.catalog = StorageCatalog(lists)
       return ""
     case "class", "slice", "claim", "free", "written": return try performOnDevices(command, name)
     case "finish":
@@ -131,6 +167,8 @@ private struct World {
   }
 
   private mutating func schedule(_ pod: PodView) -> String {
+    snapshot.spreadGroup = SpreadGroup(pod, services: services, controller: pod.controller == nil ? .none : controller)
+    defer { snapshot.spreadGroup = nil }
     snapshot.devices = DynamicResources(pod, inventory, version: .newest)
     let decision = ScheduleResult.decide(pod, snapshot)
     var lines = decision.statuses.map { verdict in
@@ -142,6 +180,8 @@ private struct World {
     case .bind(let node):
       snapshot.place(pod, on: node)
       lines.append("\(pod.name) -> \(node)")
+      snapshot.assume(volumes: decision.volumes, for: pod)
+      lines += decision.volumes.map { "  \($0.key) gets \($0.value)" }.sorted()
       guard let plan = snapshot.takeDevicePlan(on: node) else { break }
       inventory.assume(plan, for: pod)
       lines += (plan.toReserve + plan.toAllocate).map { claim in
@@ -152,7 +192,7 @@ private struct World {
       }
     case .unschedulable(let message):
       lines.append(message)
-      if !decision.statuses.isEmpty { lines.append(decision.preemptionMessage) }
+      if !decision.statuses.isEmpty { lines.append(Preemption.failureMessage(for: pod, snapshot, after: decision)) }
       if snapshot.devices != nil {
         lines = [message] + snapshot.takeDeviceReleases(after: decision).map { "releases \($0.name)" }
       }
@@ -173,6 +213,13 @@ private struct World {
       let (key, value) = halves(label, "=")
       object["metadata"]["labels"][key] = Value(value)
     }
+    if let zone = command.value("zone") {
+      object["metadata"]["labels"][Topology.hostKey] = object["metadata"]["name"]
+      object["metadata"]["labels"][Topology.zoneKey] = Value(zone)
+    }
+    for (name, size) in values(command, "image").map({ halves($0, "=") }) {
+      object["status"]["images"].append(["names": [Value(name)], "sizeBytes": Value((Int(size) ?? 0) << 20)])
+    }
     for taint in values(command, "taint") { object["spec"]["taints"].append(effect(taint)) }
     object["status"]["declaredFeatures"] = Value(values(command, "feature"))
     if command.has("cordoned") { object["spec"]["unschedulable"] = true }
@@ -182,11 +229,36 @@ private struct World {
   /// A pod with what its input says besides.
   private static func wholePod(_ command: GoldenCommand) throws -> Value {
     var object = pod(command)
+    addShorthands(command, to: &object)
     guard !command.input.isEmpty else { return object }
     let more = try Value(json: Array(command.input.utf8))
     if !more["labels"].isNull { object["metadata"]["labels"] = more["labels"] }
     for member in more["spec"].members { object["spec"][member.key] = member.value }
     return object
+  }
+
+  private static func addShorthands(_ command: GoldenCommand, to pod: inout Value) {
+    for (key, text) in command.arguments.dropFirst().map({ halves($0, "=") }) {
+      let (app, topology) = halves(text, ":")
+      var term: Value = ["topologyKey": Value(topology)]
+      term["labelSelector"]["matchLabels"] = app.isEmpty ? [:] : ["app": Value(app)]
+      switch key {
+      case "app": pod["metadata"]["labels"]["app"] = Value(text)
+      case "deleting": pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+      case "priority": pod["spec"]["priority"] = Value(Int(text) ?? 0)
+      case "image": pod["spec"]["containers"][0]["image"] = Value(text)
+      case "started": pod["status"]["startTime"] = Value(Timestamp(secondsSinceEpoch: Int64(text) ?? 0))
+      case "volume": pod["spec"]["volumes"].append(["persistentVolumeClaim": ["claimName": Value(text)]])
+      case "avoid": pod["spec"]["affinity"]["podAntiAffinity"][RandomObjects.required].append(term)
+      case "near": pod["spec"]["affinity"]["podAffinity"][RandomObjects.required].append(term)
+      case "spread", "soft-spread":
+        term["whenUnsatisfiable"] = key == "spread" ? "DoNotSchedule" : "ScheduleAnyway"
+        term["minDomains"] = command.value("domains").flatMap { Int($0) }.map { Value($0) } ?? .null
+        term["nodeTaintsPolicy"] = Value(command.value("taints"))
+        pod["spec"]["topologySpreadConstraints"].append(term)
+      default: break
+      }
+    }
   }
 
   private static func pod(_ command: GoldenCommand) -> Value {

@@ -11,9 +11,13 @@ struct UnschedulablePodsTests {
   private let needs = PodNeeds(PodView([:]), obstacles: [], mayNeedDevices: false)
   private let start = MonotonicTime.now
 
-  /// After what time it is tried again, if something may help it `later` than its attempt.
+  /// After what time it is tried again, if something may help it `later` than its attempt. It is not among the first.
   private func delay(_ pods: inout UnschedulablePods, _ later: Duration = .zero) -> Duration? {
-    pods.wake(now: start + later).first { $0.key == pod }?.delay
+    let others = (0..<UnschedulablePods.promptPods).map { ObjectKey(namespace: "urgent", name: "\($0)") }
+    let urgent = PodNeeds(PodView(["spec": ["priority": 1]]), obstacles: [], mayNeedDevices: false)
+    for key in others { pods.add(key, needs: urgent, now: start) }
+    defer { for key in others { pods.remove(key) } }
+    return pods.wake(now: start + later).first { $0.key == pod }?.delay
   }
 
   @Test("waits the longer the more attempts it has had, up to ten seconds")

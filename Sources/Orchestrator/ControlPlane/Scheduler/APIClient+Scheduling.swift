@@ -12,6 +12,14 @@ extension APIClient {
     try await create(.pods, namespace: pod.namespace, binding, name: pod.name, subresource: "binding")
   }
 
+  func preempt(_ victim: PodView) async throws {
+    var condition: Value = .disruptionTarget(
+      reason: "PreemptionByScheduler", message: "\(PodScheduler.name): preempting to accommodate a higher priority pod")
+    condition["observedGeneration"] = victim.object["metadata"]["generation"]
+    try await patchStatus(of: victim, ["conditions": [condition]])
+    try await delete(.pods, namespace: victim.namespace, name: victim.name, uid: victim.uid)
+  }
+
   /// Sets the condition `PodScheduled` to false, unless the pod's status is already up to date.
   ///
   /// - Parameter nominated: the node that has room for the pod soon; nil for none.
@@ -24,9 +32,10 @@ extension APIClient {
         || pod.object["status"]["nominatedNodeName"].string != nominated
         || known?["observedGeneration"] != pod.object["metadata"]["generation"]
     else { return }
+    let since: Timestamp? = known?["status"] == "False" ? known?["lastTransitionTime"].timestamp : nil
     let condition: Value = [
       "type": "PodScheduled", "status": "False", "reason": Value(reason), "message": Value(message),
-      "lastTransitionTime": Value(Timestamp.now), "observedGeneration": pod.object["metadata"]["generation"],
+      "lastTransitionTime": Value(since ?? Timestamp.now), "observedGeneration": pod.object["metadata"]["generation"],
     ]
     try await patchStatus(of: pod, ["nominatedNodeName": Value(nominated), "conditions": [condition]])
   }

@@ -27,11 +27,11 @@ struct CycleState {
     self.pod = PodInfo(pod)
     volumes = VolumeBinding(pod, snapshot)
     volumeLimits = NodeVolumeLimits(pod, snapshot.storage.catalog)
-    spread = PodTopologySpread(pod, snapshot)
-    podAffinity = InterPodAffinity(pod, snapshot)
+    nominated = snapshot.nominatedPods(before: pod)
+    spread = PodTopologySpread(self.pod, snapshot, nominated: nominated)
+    podAffinity = InterPodAffinity(pod, snapshot, nominated: nominated)
     devices = snapshot.devices
     infos = snapshot.infos
-    nominated = snapshot.nominatedPods(before: pod)
     var usages = snapshot.usages
     for (slot, pods) in nominated { for pod in pods { usages[slot].add(pod) } }
     self.usages = usages
@@ -55,6 +55,13 @@ struct CycleState {
     var requests: ResourceAmounts = pod.requests
     for (name, _) in pod.requests.amounts where devices.serves(name, on: node) { requests[name] = .zero }
     return requests
+  }
+
+  /// Whether the pod requests more than the node could give it even if empty.
+  func exceedsAllocatable(of slot: NodeSlot) -> Bool {
+    let total: ComputeResources = usages[slot].allocatable
+    if bothLacking != nil, pod.compute.cpu <= total.cpu, pod.compute.memory <= total.memory { return false }
+    return requests(on: infos[slot]).amounts.contains { $0.amount > infos[slot].allocatable[$0.name] }
   }
 
   /// The first filter that rejects a node, and why; nil where the node is feasible.

@@ -6,7 +6,8 @@ extension Explanation {
   /// - Parameter claims: the PersistentVolumeClaims of the pod's namespace.
   public init(
     anew pod: PodView, nodes: [Value], pods: [Value], namespaces: [Value], budgets: [Value], claims: [Value],
-    volumes: [Value], classes: [Value], catalog: StorageCatalog = StorageCatalog(), devices: DynamicResources? = nil
+    volumes: [Value], classes: [Value], catalog: StorageCatalog = StorageCatalog(), devices: DynamicResources? = nil,
+    spreadGroup: SpreadGroup? = nil, version: KubernetesVersion = .newest
   ) {
     func named(_ name: String) -> (Value) -> Bool { { AnyObjectView($0).name == name } }
     var storage = PodStorage(
@@ -19,7 +20,7 @@ extension Explanation {
     let others = pods.filter { AnyObjectView($0).uid != pod.uid }
     var snapshot: ClusterSnapshot = ClusterSnapshot(
       nodes: nodes, pods: others, namespaces: namespaces, storage: storage)
-    snapshot.devices = devices
+    (snapshot.devices, snapshot.spreadGroup, snapshot.version) = (devices, spreadGroup, version)
     self.init(PodView(unbound), snapshot, budgets: budgets)
   }
 }

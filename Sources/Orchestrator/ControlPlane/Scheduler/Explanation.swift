@@ -53,13 +53,15 @@ public struct Explanation: Sendable, Equatable {
     var nodes = snapshot.order.map { slot in
       Node(
         name: snapshot.infos[slot].name,
-        filters: filters.map { Node.Filtering(filter: $0.rawValue, reasons: $0.reasons(against: slot, in: cycle)) },
+        filters: filters.map {
+          Node.Filtering(filter: $0.rawValue, reasons: $0.detailedReasons(against: slot, in: cycle))
+        },
         scores: [], shortages: Self.shortages(on: cycle.node(slot), for: cycle.requests(on: cycle.node(slot))))
     }
     let feasible = nodes.indices.filter { nodes[$0].isFeasible }
     let candidates = feasible.map { snapshot.order[$0] }
     for score in ScorePlugin.allCases {
-      guard !candidates.isEmpty, let points = score.scores(of: candidates, in: cycle) else { continue }
+      guard !candidates.isEmpty, let points = score.scores(of: candidates, in: cycle, snapshot) else { continue }
       for (index, own) in zip(feasible, points) {
         nodes[index].scores.append(Node.Scoring(score: score.rawValue, points: own))
       }

@@ -3,7 +3,7 @@ import KubeAPI
 /// Explains one pod's placement from a stream of objects, without keeping the cluster's pods.
 ///
 /// Nearly all pods matter only as a part of their node's sums and of an equivalence class. A pod is kept only if it
-/// holds one of the host ports or claims, counts against a volume limit, or is nominated. Preemption needs whole pods,
+/// holds one of the ports, disks or claims, counts against a volume limit, or is nominated. Preemption needs whole pods,
 /// so where no node fits, `victimNodes` names the nodes whose pods must be added a second time.
 public struct PlacementSurvey: Sendable {
   public enum Limits {
@@ -15,7 +15,8 @@ public struct PlacementSurvey: Sendable {
   private let pod: PodView
   private let hostPorts: [(protocol: String, address: String, port: Int64)]
   private let hasTerms: Bool
-  private let owner: String?
+  private let disks: [InlineDisk]
+  private let images: [String]
   private let volumeLimits: NodeVolumeLimits
   private var snapshot: ClusterSnapshot
   /// The pod's claims for which no other user was seen yet.
@@ -24,23 +25,28 @@ public struct PlacementSurvey: Sendable {
   private var lower: [String: (count: Int, requests: ResourceAmounts)] = [:]
 
   /// - Parameter namespaces: the labels of each namespace, by name.
-  public init(anew pod: PodView, namespaces: [String: Value], storage: PodStorage, devices: DynamicResources? = nil) {
+  public init(
+    anew pod: PodView, namespaces: [String: Value], storage: PodStorage, devices: DynamicResources? = nil,
+    spreadGroup: SpreadGroup? = nil, version: KubernetesVersion = .newest
+  ) {
     var unbound = pod.object
     unbound["spec"]["nodeName"] = .null
     self.pod = PodView(unbound)
     hostPorts = pod.hostPorts
     hasTerms = Self.hasPodAffinity(pod) || !unbound["spec"]["topologySpreadConstraints"].isEmpty
-    owner = pod.controllerUID
+    (disks, images) = (InlineDisk.all(of: pod), ImageLocality.names(of: pod))
     volumeLimits = NodeVolumeLimits(pod, storage.catalog)
     unsharedClaims = Set(pod.claims.map(\.claim))
     snapshot = ClusterSnapshot(nodes: [], pods: [], namespaces: [], storage: storage)
     snapshot.namespaceLabels = namespaces
-    snapshot.devices = devices
+    (snapshot.devices, snapshot.spreadGroup, snapshot.version) = (devices, spreadGroup ?? SpreadGroup(pod), version)
   }
 
   public mutating func add(node: Value) {
     var status: Value = [:]
     for field in ["allocatable", "capacity", "declaredFeatures"] { status[field] = node["status"][field] }
+    status["images"] = .array(
+      node["status"]["images"].elements.filter { $0["names"].strings.contains(where: images.contains) })
     let metadata: Value = ["name": node["metadata"]["name"], "labels": node["metadata"]["labels"]]
     snapshot.set(node: NodeView(["metadata": metadata, "spec": node["spec"], "status": status]))
   }
@@ -61,6 +67,7 @@ public struct PlacementSurvey: Sendable {
     let before = unsharedClaims.count
     if before > 0, other.namespace == pod.namespace { unsharedClaims.subtract(other.claims.map(\.claim)) }
     if unsharedClaims.count < before || volumeLimits.competes(with: other)
+      || disks.contains(where: { $0.isTaken(by: other) })
       || !hostPorts.isEmpty && PodView.isConflict(between: hostPorts, and: other.hostPorts)
     {
       snapshot.place(PodView(CachedPod.trim(object)), on: node)
@@ -100,7 +107,7 @@ public struct PlacementSurvey: Sendable {
 
   /// Whether affinity or spreading may count the other pod.
   private func needsClass(_ other: PodView) -> Bool {
-    hasTerms || Self.hasPodAffinity(other) || owner != nil && other.controllerUID == owner
+    hasTerms || Self.hasPodAffinity(other) || snapshot.spreadGroup?.contains(other) == true
   }
 
   private static func hasPodAffinity(_ pod: PodView) -> Bool {

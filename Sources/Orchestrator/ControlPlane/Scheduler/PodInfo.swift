@@ -9,6 +9,7 @@ struct PodInfo {
   /// Its CPU and memory.
   let compute: ComputeResources
   let hostPorts: [(protocol: String, address: String, port: Int64)]
+  let disks: [InlineDisk]
   /// Labels that a node must have.
   let labels: LabelSelector
   /// Required node affinity; null for none.
@@ -25,6 +26,7 @@ struct PodInfo {
     requests = pod.requests
     compute = ComputeResources(requested: requests)
     hostPorts = pod.hostPorts
+    disks = InlineDisk.all(of: pod)
     labels = LabelSelector(labels: pod.nodeSelector)
     let affinity = pod.object["spec"]["affinity"]["nodeAffinity"]
     self.affinity = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
@@ -38,6 +40,19 @@ struct PodInfo {
     isCordonTolerated = pod.tolerates([
       "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule",
     ])
+  }
+
+  var selectsAllNodes: Bool { labels.isEverything && affinity.isNull }
+
+  /// The nodes to which the required affinity confines the pod by name, as a DaemonSet's does; nil if it doesn't.
+  var namedNodes: Set<String>? {
+    var all: Set<String>?
+    for term in affinity["nodeSelectorTerms"].elements {
+      let lists: [[String]] = term["matchFields"].elements.filter { $0["operator"] == "In" }.map(\.["values"].strings)
+      guard let first: [String] = lists.first else { return nil }
+      all = lists.reduce(Set(first)) { $0.intersection($1) }.union(all ?? [])
+    }
+    return all
   }
 
   /// Whether the pod's node selector and required node affinity allow a node.

@@ -25,7 +25,9 @@ struct PodNeeds: Hashable {
   }
 
   /// Whether some node might take the pod with fewer pods on it.
-  var waitsForRoom: Bool { !obstacles.isDisjoint(with: [.nodePorts, .nodeResourcesFit, .nodeVolumeLimits]) }
+  var waitsForRoom: Bool {
+    !obstacles.isDisjoint(with: [.nodePorts, .nodeResourcesFit, .nodeVolumeLimits, .volumeRestrictions])
+  }
 
   func counts(_ other: PodView) -> Bool { selectors.contains { $0.matches(other.labels) } }
 

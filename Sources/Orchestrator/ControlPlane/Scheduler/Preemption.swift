@@ -26,7 +26,7 @@ public struct Preemption: Sendable, Equatable {
       self.violations = violations
       let highest = victims.map(\.priority).max() ?? .min
       self.highest = highest
-      sum = victims.reduce(0) { $0 + $1.priority + Int64(Int32.max) }
+      sum = victims.reduce(0) { $0 + $1.priority + (1 << 31) }
       count = victims.count
       begin = victims.filter { $0.priority == highest }.map(\.startTime).min() ?? Timestamp(secondsSinceEpoch: 0)
     }
@@ -43,14 +43,18 @@ public struct Preemption: Sendable, Equatable {
   ///
   /// One that waits for its victims to go is left to wait, unless their node is none for it any more.
   ///
-  /// - Parameter names: nodes where it may help that others go.
-  static func obstacle(for pod: PodView, _ snapshot: ClusterSnapshot, among names: [String]) -> String? {
+  /// - Parameters:
+  ///   - names: nodes where it may help that others go.
+  ///   - evicted: the uids of victims whose deletion the snapshot may not show yet.
+  static func obstacle(
+    for pod: PodView, _ snapshot: ClusterSnapshot, among names: [String], evicted: Set<String>
+  ) -> String? {
     if pod.neverPreempts { return "not eligible due to preemptionPolicy=Never." }
-    let nominee = pod.object["status"]["nominatedNodeName"].string ?? ""
-    guard names.contains(nominee), let node = snapshot.node(named: nominee) else { return nil }
-    let isWaiting = node.placed.map(\.view).contains { victim in
-      victim.isBeingDeleted && victim.priority < pod.priority
-        && victim.condition("DisruptionTarget")?["reason"] == "PreemptionByScheduler"
+    guard let nominee: String = snapshot.nominated[pod.uid]?.node, names.contains(nominee),
+      let node = snapshot.node(named: nominee)
+    else { return nil }
+    let isWaiting = node.placed.contains {
+      $0.priority < pod.priority && (evicted.contains($0.uid) || $0.view.isPreempted)
     }
     return isWaiting ? "not eligible due to a terminating pod on the nominated node." : nil
   }
@@ -78,7 +82,9 @@ public struct Preemption: Sendable, Equatable {
     var best: (plan: Preemption, cost: Cost)?
     var search: VictimSearch = VictimSearch(for: pod, snapshot)
     var found = 0
-    for name in names?.sorted() ?? snapshot.nodes.map(\.name) where found < wanted(of: snapshot.order.count) {
+    let names: [String] = names?.sorted() ?? snapshot.nodes.map(\.name)
+    // The search goes on for as long as every choice would violate a budget.
+    for name in names where found < wanted(of: names.count) || best?.cost.violations != 0 {
       guard let slot: NodeSlot = snapshot.slot(of: name),
         let victims = search.victims(
           on: slot, among: snapshot.infos[slot].placed.filter { $0.priority < priority }, budgets)
@@ -91,8 +97,26 @@ public struct Preemption: Sendable, Equatable {
     }
     return best?.plan
   }
+
+  /// Kubernetes' message for a pod for which `decide` has found no victims.
+  static func failureMessage(for pod: PodView, _ snapshot: ClusterSnapshot, after result: ScheduleResult) -> String {
+    let priority: Int64 = pod.priority
+    guard snapshot.hasPods(below: priority) else { return result.preemptionMessage }
+    var (search, remaining): (VictimSearch, [String: [String]]) = (VictimSearch(for: pod, snapshot), [:])
+    for status in result.statuses where status.isResolvable {
+      guard let slot: NodeSlot = snapshot.slot(of: status.node) else { continue }
+      let lower: [PlacedPod] = snapshot.infos[slot].placed.filter { $0.priority < priority }
+      if !lower.isEmpty { remaining[status.node] = search.reasons(against: slot, without: lower) }
+    }
+    return result.preemptionMessage(remaining: remaining)
+  }
 }
 
 extension PodView {
   var neverPreempts: Bool { object["spec"]["preemptionPolicy"] == "Never" }
+
+  fileprivate var isPreempted: Bool {
+    guard isBeingDeleted, let target: Value = condition("DisruptionTarget") else { return false }
+    return target["status"] == "True" && target["reason"] == "PreemptionByScheduler"
+  }
 }

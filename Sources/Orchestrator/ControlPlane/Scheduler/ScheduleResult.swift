@@ -4,7 +4,8 @@ import KubeAPI
 ///
 /// First each node is *filtered*: the first filter that rejects it gives its status. The rest are *scored*; the
 /// best takes the pod, and among equals the one with the fewest pods, then the first by name, so that a
-/// decision is the same for the same cluster. Source: Kubernetes, "Scheduling Framework".
+/// decision is the same for the same cluster. A pod that fits its nominated node goes there, whatever the scores.
+/// Source: Kubernetes, "Scheduling Framework".
 public struct ScheduleResult: Sendable, Equatable {
   public enum Outcome: Sendable, Equatable {
     case bind(node: String)
@@ -58,17 +59,28 @@ public struct ScheduleResult: Sendable, Equatable {
     _ pod: PodView, _ snapshot: ClusterSnapshot, sampling: inout NodeSampling?
   ) -> ScheduleResult {
     let cycle = CycleState(pod, snapshot)
-    if let obstacle: String = cycle.devices?.obstacle { return rejectedEverywhere(obstacle, snapshot) }
+    let named: Set<String>? = cycle.pod.namedNodes
+    if named?.isEmpty == true { return rejectedEverywhere("pod affinity terms conflict", snapshot) }
+    if let obstacle: String = cycle.volumes.obstacle ?? cycle.devices?.obstacle {
+      return rejectedEverywhere(obstacle, snapshot)
+    }
+    if let slot: NodeSlot = (snapshot.nominated[pod.uid]?.node ?? pod.nominatedNodeName).flatMap(snapshot.slot),
+      cycle.rejection(of: slot) == nil
+    {
+      return decide(cycle, snapshot, among: snapshot.mask(of: [slot]), sampling: &sampling)
+    }
     if sampling != nil, let candidates: [Bool] = snapshot.candidates(for: cycle) {
       let result: ScheduleResult = decide(cycle, snapshot, among: candidates, sampling: &sampling)
       // On failure, search again without the candidates: the message must count the reasons of all nodes.
       if case .bind = result.outcome { return result }
     }
-    return decide(cycle, snapshot, among: nil, sampling: &sampling)
+    return decide(cycle, snapshot, among: nil, named: named, sampling: &sampling)
   }
 
+  /// - Parameter named: the pod's `namedNodes`. The other nodes share one reason, whatever else speaks against them.
   private static func decide(
-    _ cycle: CycleState, _ snapshot: ClusterSnapshot, among candidates: [Bool]?, sampling: inout NodeSampling?
+    _ cycle: CycleState, _ snapshot: ClusterSnapshot, among candidates: [Bool]?, named: Set<String>? = nil,
+    sampling: inout NodeSampling?
   ) -> ScheduleResult {
     let order = snapshot.order
     let wanted = sampling == nil ? order.count : NodeSampling.wanted(of: order.count)
@@ -82,30 +94,33 @@ public struct ScheduleResult: Sendable, Equatable {
       if feasible.count == wanted { break }
       defer { position = position + 1 == order.count ? 0 : position + 1 }
       if candidates?[order[position]] == false { continue }
-      if let (filter, reasons) = cycle.rejection(of: order[position]) {
+      if let named, case let name = snapshot.infos[order[position]].name, !named.contains(name) {
+        let reasons: [String] = ["node(s) didn't satisfy plugin(s) [NodeAffinity]"]
+        statuses.append(NodeStatus(node: name, reasons: reasons, score: 0, isResolvable: false))
+      } else if let (filter, reasons) = cycle.rejection(of: order[position]) {
         if filter == .dynamicResources, cycle.devices?.failure(on: cycle.node(order[position]))?.isFatal == true {
           return rejectedEverywhere(reasons[0], snapshot)
         }
         if sampling != nil, !feasible.isEmpty { continue }
         if !obstacles.contains(filter) { obstacles.append(filter) }
         let name = snapshot.infos[order[position]].name
-        statuses.append(NodeStatus(node: name, reasons: reasons, score: 0, isResolvable: filter.isResolvable(reasons)))
+        let isResolvable: Bool = filter.isResolvable(reasons, on: order[position], in: cycle)
+        statuses.append(NodeStatus(node: name, reasons: reasons, score: 0, isResolvable: isResolvable))
       } else {
         feasible.append(position)
       }
     }
     sampling?.start = position
     guard !feasible.isEmpty else {
-      let text = cycle.volumes.obstacle.map { "0/\(statuses.count) nodes are available: \($0)." }
       // If preemption is possible, any of the pod's filters may be the reason that it doesn't help.
       if snapshot.hasPods(below: cycle.pod.view.priority) { obstacles += cycle.podFilters }
       return ScheduleResult(
-        outcome: .unschedulable(message: text ?? message(statuses)), statuses: statuses, obstacles: Set(obstacles))
+        outcome: .unschedulable(message: message(statuses)), statuses: statuses, obstacles: Set(obstacles))
     }
     let slots = feasible.map { order[$0] }
     var totals = Array(repeating: Int64(0), count: slots.count)
     for plugin in ScorePlugin.allCases {
-      guard let scores = plugin.scores(of: slots, in: cycle) else { continue }
+      guard let scores = plugin.scores(of: slots, in: cycle, snapshot) else { continue }
       for index in scores.indices { totals[index] += scores[index] }
     }
     func rank(_ index: Int) -> (Int64, Int, Int) { (-totals[index], cycle.usages[slots[index]].pods, feasible[index]) }
@@ -121,9 +136,12 @@ public struct ScheduleResult: Sendable, Equatable {
   }
 
   private static func rejectedEverywhere(_ reason: String, _ snapshot: ClusterSnapshot) -> ScheduleResult {
-    ScheduleResult(
-      outcome: .unschedulable(message: "0/\(snapshot.order.count) nodes are available: \(reason)."),
-      statuses: snapshot.nodes.map { NodeStatus(node: $0.name, reasons: [reason], score: 0, isResolvable: false) })
+    let reasons: [String] = [reason]
+    let statuses: [NodeStatus] = snapshot.order.map {
+      NodeStatus(node: snapshot.infos[$0].name, reasons: reasons, score: 0, isResolvable: false)
+    }
+    let text: String = statuses.isEmpty ? message([]) : "0/\(statuses.count) nodes are available: \(reason)."
+    return ScheduleResult(outcome: .unschedulable(message: text), statuses: statuses)
   }
 
   /// Looks at all nodes.
@@ -132,17 +150,18 @@ public struct ScheduleResult: Sendable, Equatable {
     return decide(pod, snapshot, sampling: &all)
   }
 
-  /// Kubernetes' message for the case that preempting lower-priority pods wouldn't make room.
-  public var preemptionMessage: String {
-    let hopeless = statuses.count { !$0.isResolvable }
-    var parts: [String] = []
-    if statuses.count > hopeless {
-      parts.append(
-        "\(statuses.count - hopeless) No preemption victims found for incoming pod")
-    }
-    if hopeless > 0 { parts.append("\(hopeless) Preemption is not helpful for scheduling") }
-    return "preemption: 0/\(statuses.count) nodes are available: "
-      + parts.sorted().joined(separator: ", ") + "."
+  /// Kubernetes' message for the case that no node has pods of lower priority.
+  public var preemptionMessage: String { preemptionMessage(remaining: [:]) }
+
+  /// - Parameter remaining: by node with pods of lower priority, the reasons that hold even without those pods.
+  func preemptionMessage(remaining: [String: [String]]) -> String {
+    let hopeless: Int = statuses.count { !$0.isResolvable }
+    var counts: [String: Int] = [
+      "Preemption is not helpful for scheduling": hopeless,
+      "No preemption victims found for incoming pod": statuses.count - hopeless - remaining.count,
+    ]
+    for reason in remaining.values.joined() { counts[reason, default: 0] += 1 }
+    return "preemption: " + Self.message(counts.filter { $0.value > 0 }, nodes: statuses.count)
   }
 
   static func message(_ statuses: [NodeStatus]) -> String {
@@ -150,7 +169,11 @@ public struct ScheduleResult: Sendable, Equatable {
     var counts: [String: Int] = [:]
     // A node that lacks several resources counts for each.
     for reason in statuses.lazy.flatMap(\.reasons) { counts[reason, default: 0] += 1 }
+    return message(counts, nodes: statuses.count)
+  }
+
+  private static func message(_ counts: [String: Int], nodes: Int) -> String {
     let reasons = counts.map { "\($0.value) \($0.key)" }.sorted().joined(separator: ", ")
-    return "0/\(statuses.count) nodes are available: \(reasons)."
+    return "0/\(nodes) nodes are available: \(reasons)."
   }
 }

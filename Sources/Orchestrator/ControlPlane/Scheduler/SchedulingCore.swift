@@ -51,6 +51,8 @@ struct SchedulingCore {
   private var sampling: ScheduleResult.NodeSampling? = ScheduleResult.NodeSampling(start: 0)
   /// Cached failures, by the uid of the pod's controller. Cleared by every change that could affect a filter.
   private var failures: [String: Failure] = [:]
+  /// The uids of the placed pods that this scheduler has deleted.
+  private var evicted: Set<String> = []
 
   // MARK: Changes
 
@@ -62,6 +64,8 @@ struct SchedulingCore {
         before.object["status"][$0] == node.object["status"][$0]
       })
     {
+      // Images only change scores, so they wake no pod.
+      if before.object["status"]["images"] != node.object["status"]["images"] { snapshot.set(node: node) }
       return
     }
     snapshot.set(node: node)
@@ -88,11 +92,24 @@ struct SchedulingCore {
   /// For a pod that is gone, or whose binding has failed.
   mutating func remove(_ pod: PodView, isGone: Bool, now: MonotonicTime) {
     if isGone { unschedulable.remove(ObjectKey(pod.object)) }
+    evicted.remove(pod.uid)
     move(pod, now: now) { $0.remove(pod: pod.uid) }
   }
 
   mutating func nominate(_ pod: PodView, for node: String?, now: MonotonicTime) {
     move(pod, now: now) { $0.nominate(pod, for: node) }
+  }
+
+  /// Takes over the nomination that an earlier leader or a node autoscaler has written, unless the pod has a node here.
+  mutating func adoptNomination(of pod: PodView, now: MonotonicTime) {
+    guard snapshot.places[pod.uid] == nil, snapshot.nominated[pod.uid] == nil else { return }
+    nominate(pod, for: pod.nominatedNodeName, now: now)
+    woken += unschedulable.wake([ObjectKey(pod.object)], now: now)
+  }
+
+  /// Makes the preemptor wait for a deleted victim even while the cache lags, instead of choosing other victims.
+  mutating func noteEviction(of victim: PodView) {
+    if snapshot.places[victim.uid] != nil { evicted.insert(victim.uid) }
   }
 
   /// - Parameter claim: the key of the only claim concerned.
@@ -113,7 +130,8 @@ struct SchedulingCore {
     change(&snapshot)
     let after: PlacedPod? = snapshot.places[pod.uid] ?? snapshot.nominated[pod.uid]
     let keepsRoom: Bool = before?.node == after?.node && before?.requests == after?.requests
-    let keepsClasses: Bool = before?.node == after?.node && before?.classes == after?.classes
+    let keepsClasses: Bool =
+      before?.node == after?.node && before?.classes == after?.classes && before?.view.labels == after?.view.labels
     if !keepsRoom || !keepsClasses { failures = [:] }
     guard unschedulable.isAnyAsleep else { return }
     if let before, !keepsRoom { wake(forRoomOn: before.node, now: now) }
@@ -143,9 +161,10 @@ struct SchedulingCore {
   /// - Parameter reports: whether this repeats a failed attempt, to look for victims and to report the failure.
   mutating func decide(
     _ pod: PodView, storage: PodStorage = PodStorage(), devices: DynamicResources? = nil, mayNeedDevices: Bool = false,
-    reports: Bool, now: MonotonicTime
+    spreadGroup: SpreadGroup? = nil, version: KubernetesVersion = .newest, reports: Bool, now: MonotonicTime
   ) -> Decision {
     (snapshot.storage, snapshot.devices) = (storage, devices)
+    (snapshot.spreadGroup, snapshot.version) = (spreadGroup, version)
     // Drop these references, or the free volumes and the devices would be copied on their next change.
     defer { (snapshot.storage, snapshot.devices) = (PodStorage(), nil) }
     let key: ObjectKey = ObjectKey(pod.object)
@@ -163,7 +182,7 @@ struct SchedulingCore {
       case .bind(let node):
         unschedulable.remove(key)
         move(pod, now: now) { $0.place(pod, on: node) }
-        snapshot.assume(volumes: result.volumes.values, for: pod)
+        snapshot.assume(volumes: result.volumes, for: pod)
         return .bind(volumes: result.volumes, devices: snapshot.takeDevicePlan(on: node))
       case .unschedulable(let message):
         let needs: PodNeeds = PodNeeds(pod, obstacles: result.obstacles, mayNeedDevices: mayNeedDevices)
@@ -186,22 +205,35 @@ struct SchedulingCore {
     var (preemption, nominee): (Preemption?, String?) = (nil, nil)
     if failure.preemptionMessage == nil {
       let nodes: [String] = failure.result.statuses.compactMap { $0.isResolvable ? $0.node : nil }
-      if let obstacle: String = Preemption.obstacle(for: pod, snapshot, among: nodes) {
+      if let obstacle: String = Preemption.obstacle(for: pod, snapshot, among: nodes, evicted: evicted) {
         failure.preemptionMessage = "preemption: \(obstacle)"
         // Keep the nomination: the pod may be waiting for the victims of its earlier preemption to terminate.
-        nominee = pod.neverPreempts ? nil : pod.object["status"]["nominatedNodeName"].string
+        nominee = pod.neverPreempts ? nil : snapshot.nominated[pod.uid]?.node
       } else {
         preemption = Preemption.decide(pod, snapshot, among: nodes, budgets: budgets)
         nominee = preemption?.node
-        if preemption == nil { failure.preemptionMessage = failure.result.preemptionMessage }
+        // A pod that is terminating anyway must not be marked as disrupted, which a Job's failure policy would read.
+        preemption?.victims.removeAll { $0.isBeingDeleted || evicted.contains($0.uid) }
+        if preemption == nil {
+          failure.preemptionMessage = Preemption.failureMessage(for: pod, snapshot, after: failure.result)
+        }
       }
+      let isNew: Bool = nominee != snapshot.nominated[pod.uid]?.node
       // If preemption no longer helps, `nominee` is nil, which frees the reserved room for other pods.
       nominate(pod, for: nominee, now: now)
+      if isNew, let nominee { displaceNominees(on: nominee, below: pod.priority, now: now) }
     }
     var message: String = failure.message
     if let more: String = failure.preemptionMessage, !failure.result.statuses.isEmpty { message += " " + more }
     return Report(
       message: message, needsEvent: unschedulable.noteEvent(message, for: ObjectKey(pod.object), now: now),
       nominee: nominee, preemption: preemption, releases: snapshot.takeDeviceReleases(after: failure.result))
+  }
+
+  /// Lets the less important nominees of a node look for room again, since a preemptor may take theirs.
+  private mutating func displaceNominees(on node: String, below priority: Int64, now: MonotonicTime) {
+    let displaced: [PlacedPod] = snapshot.nominated.values.filter { $0.node == node && $0.priority < priority }
+    woken += unschedulable.wake(displaced.map { ObjectKey($0.view.object) }, now: now)
+    for pod in displaced.sorted(by: { $0.uid < $1.uid }) { nominate(pod.view, for: nil, now: now) }
   }
 }

@@ -16,6 +16,14 @@ final class SchedulingLoop: Sendable {
     var announced: Set<ObjectKey> = []
     /// The pod whose failure is being written. Its binding must not overtake that write.
     var reporting: ObjectKey?
+    /// The same pod, if its next attempt has come due during the write.
+    var postponed: ObjectKey?
+    /// The uids of placed pods between two looks at their volumes. No binding of theirs is on its way.
+    var awaitingVolumes: Set<String> = []
+    /// How often each pending pod's binding has failed.
+    var failedBindings: [ObjectKey: Int] = [:]
+    /// False until the caches are filled. The pods that wait by then are queued by age.
+    var isStarted: Bool = false
   }
 
   private let client: APIClient
@@ -25,6 +33,9 @@ final class SchedulingLoop: Sendable {
   let nodes: Informer
   private let namespaces: Informer
   private let budgets: Informer
+  private let services: Informer
+  /// One for each of `SpreadGroup.controllerTypes`.
+  private let controllers: [Informer]
   let volumes: VolumeBinder
   private let claims: ClaimBinder
   private let state = Mutex(State())
@@ -63,6 +74,11 @@ final class SchedulingLoop: Sendable {
     nodes = Informer(.nodes, client: client, log: log)
     namespaces = Informer(.namespaces, client: client, log: log)
     budgets = Informer(.disruptionBudgets, client: client, log: log)
+    services = Informer(.services, client: client, log: log, transform: SpreadGroup.trim)
+    services.indexSelectors(SpreadGroup.selector)
+    controllers = SpreadGroup.controllerTypes.map {
+      Informer($0, client: client, log: log, transform: SpreadGroup.trim)
+    }
     volumes = VolumeBinder(client: client, timeout: volumeWait, log: log)
     claims = ClaimBinder(client: client, log: log)
     volumes.follow { [weak self] claim in self?.update { $0.core.storageChanged(claim: claim, now: .now) } }
@@ -87,7 +103,7 @@ final class SchedulingLoop: Sendable {
     pods.addHandler { [weak self] in self?.podChanged($0) }
   }
 
-  private var informers: [Informer] { [pods, nodes, namespaces, budgets] + volumes.informers }
+  private var informers: [Informer] { [pods, nodes, namespaces, budgets, services] + controllers + volumes.informers }
 
   func run() async {
     SchedulerMetrics.followPending(
@@ -107,6 +123,7 @@ final class SchedulingLoop: Sendable {
     await withTaskGroup(of: Void.self) { group in
       for informer in informers { group.addTask { await informer.run() } }
       for informer in informers { await informer.waitUntilSynced() }
+      queueWaitingPods()
       group.addTask { await reconciler.run() }
       group.addTask { await reporter.run() }
       group.addTask { await binder.run() }
@@ -122,23 +139,37 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Following the cluster
 
+  private func queueWaitingPods() {
+    state.withLock { $0.isStarted = true }
+    let waiting: [(Timestamp, ObjectKey)] = pods.unordered().map(PodView.init).filter(\.nodeName.isEmpty).map {
+      ($0.creationTime ?? .now, ObjectKey($0.object))
+    }
+    for (_, key) in waiting.sorted(by: <) { queue.add(key) }
+  }
+
   /// Changes the state, and queues the pods that the change has woken.
   private func update<Result: Sendable>(_ change: (inout State) -> Result) -> Result {
     let (result, woken): (Result, [UnschedulablePods.Woken]) = state.withLock {
-      (change(&$0), exchange(&$0.core.woken, with: []))
+      let (result, woken): (Result, [UnschedulablePods.Woken]) = (change(&$0), exchange(&$0.core.woken, with: []))
+      return (result, $0.core.unschedulable.inOrder(woken))
     }
-    for pod in woken.sorted(by: { $0.key < $1.key }) { queue.add(pod.key, after: pod.delay) }
+    for pod in woken { queue.add(pod.key, after: pod.delay) }
     return result
   }
 
   private func podChanged(_ change: Informer.Change) {
     let pod = PodView(change.object)
-    let isGone = if case .deleted = change { true } else { pod.isFinished }
+    // An unbound pod that only a finalizer keeps can never be bound.
+    let isGone: Bool = change.isDeletion || pod.isFinished || pod.nodeName.isEmpty && pod.isBeingDeleted
     let (key, isHeld) = (ObjectKey(pod.object), pod.isGated && !isGone)
     state.withLock { state in
       state.gated.remove(key)
       if !state.announced.isEmpty { state.announced.remove(key) }
       if isHeld { state.gated.insert(key) }
+      if isGone || !pod.nodeName.isEmpty {
+        state.awaitingVolumes.remove(pod.uid)
+        state.failedBindings[key] = nil
+      }
     }
     if isHeld { return }
     if isGone || !pod.nodeName.isEmpty {
@@ -155,22 +186,22 @@ final class SchedulingLoop: Sendable {
         state.durations.finished(key, isBound: true)
         state.core.set(bound: pod, now: .now)
       }
-    } else if pod.schedulerName == PodScheduler.name, !pod.isBeingDeleted {
-      // Restore the nomination: the previous leader was about to bind the pod to that node.
-      if case .added = change, let nominee: String = pod.object["status"]["nominatedNodeName"].string,
-        client.servedVersion.has(.nominatedNodeNameForExpectation)
+    } else if pod.schedulerName == PodScheduler.name {
+      if let nominee: String = pod.nominatedNodeName,
+        change.versions.dropLast().allSatisfy({ PodView($0).nominatedNodeName != nominee })
       {
-        update { $0.core.nominate(pod, for: nominee, now: .now) }
+        update { $0.core.adoptNomination(of: pod, now: .now) }
       }
       // Don't requeue an unschedulable pod for a change of its own status. Only new ResourceClaim names in the status
       // can help it.
       if case .updated(let old, let new) = change, old["spec"] == new["spec"],
         PodView(old).resourceClaims == pod.resourceClaims,
-        PodView(old).labels == pod.labels, state.withLock({ $0.core.unschedulable.contains(key) })
+        PodView(old).labels == pod.labels,
+        state.withLock({ $0.core.unschedulable.contains(key) || $0.failedBindings[key] != nil })
       {
         return
       }
-      queue.add(key)
+      if state.withLock({ $0.isStarted }) { queue.add(key) }
     }
   }
 
@@ -185,24 +216,28 @@ final class SchedulingLoop: Sendable {
     else { return }
     let mayNeedDevices: Bool = DynamicResources.concerns(pod, version: client.servedVersion.current)
     if mayNeedDevices, !claims.isReady(for: pod) { return queue.add(key, after: Limits.claimInterval) }
+    let group: SpreadGroup = spreadGroup(of: pod)
     let start = MonotonicTime.now
     let decision: SchedulingCore.Decision? = update { state in
       // Decided already; the binding is on its way.
       if state.core.snapshot.place(of: pod.uid) != nil { return nil }
       // Check again under the lock: a pod that was deleted meanwhile would keep its room forever. If it is deleted from
       // here on, its event handler waits for this lock.
-      guard let current = pods.get(key).map(PodView.init), current.uid == pod.uid, !current.isFinished else {
+      guard let current = pods.get(key).map(PodView.init), current.uid == pod.uid, !current.isFinished,
+        !current.isBeingDeleted
+      else {
         return nil
       }
       if state.reporting == key {
-        state.core.woken.append((key, UnschedulablePods.firstPause))
+        state.postponed = key
         return nil
       }
       let decision: SchedulingCore.Decision = state.core.decide(
         pod, storage: volumes.storage(of: pod),
         devices: mayNeedDevices
           ? DynamicResources(pod, claims.inventory.withLock { $0 }, version: client.servedVersion.current) : nil,
-        mayNeedDevices: mayNeedDevices, reports: reports, now: .now)
+        mayNeedDevices: mayNeedDevices, spreadGroup: group, version: client.servedVersion.current, reports: reports,
+        now: .now)
       if !reports { state.durations.decided(key, since: start) }
       if case .bind(let picks, let devices) = decision {
         volumes.assume(picks, for: pod)
@@ -221,7 +256,12 @@ final class SchedulingLoop: Sendable {
       SchedulerMetrics.attempted(isPlaced: false, .now - start)
       failures.add(key)
     case .unschedulable(let report?):
-      defer { state.withLock { $0.reporting = nil } }
+      defer {
+        update { state in
+          state.reporting = nil
+          if let due: ObjectKey = state.postponed.take() { state.core.woken.append((due, .zero)) }
+        }
+      }
       if report.needsEvent { events.record(object, .warning, reason: "FailedScheduling", message: report.message) }
       try await client.markUnschedulable(pod, report.message, nominated: report.nominee)
       if let preemption: Preemption = report.preemption { try await evict(preemption, for: pod) }
@@ -229,24 +269,36 @@ final class SchedulingLoop: Sendable {
     }
   }
 
+  private func spreadGroup(of pod: PodView) -> SpreadGroup {
+    let controller: Value? = SpreadGroup.controllerType(of: pod).flatMap { type in
+      controllers.first { $0.type == type }?.get(namespace: pod.namespace, name: pod.controller?.name ?? "")
+    }
+    return SpreadGroup(pod, services: services.unordered(selecting: pod.object), controller: controller)
+  }
+
   // MARK: Binding
 
   func bind(_ key: ObjectKey) async throws {
     guard let pod = pods.get(key).map(PodView.init), pod.nodeName.isEmpty,
-      let node = state.withLock({ $0.core.snapshot.place(of: pod.uid) })
+      let node = state.withLock({ state in
+        state.awaitingVolumes.remove(pod.uid)
+        return state.core.snapshot.place(of: pod.uid)
+      })
     else { return }
     do {
       let progress = try await volumes.bind(for: pod, on: node, nodes.get(name: node))
       if progress == .underWay, nodes.get(name: node) != nil {
         await announce(pod, on: node)
+        state.withLock {
+          if $0.core.snapshot.places[pod.uid]?.view.nodeName == "" { $0.awaitingVolumes.insert(pod.uid) }
+        }
         return bindings.add(key, after: Limits.volumeInterval)
       }
-      if progress != .ready {
-        // The node was removed before the volumes were ready, the node can't use them, or provisioning timed out.
-        unassume(pod)
-        if progress == .timedOut { await report(pod, .volumeBinding, "binding volumes: context deadline exceeded") }
-        return queue.retry(key)
-      }
+      if case .failed(let cause) = progress { await report(pod, .volumeBinding, "binding volumes: \(cause)") }
+      if progress != .ready { return decideAgain(pod) }
+    } catch let error as StatusError where !error.leavesOutcomeUnknown && error.code != 409 {
+      await report(pod, .volumeBinding, error.message)
+      return decideAgain(pod)
     } catch {
       log.debug("a claim couldn't be written", metadata: ["pod": "\(pod.key)", "error": "\(error)"])
       return bindings.add(key, after: .seconds(1))
@@ -261,12 +313,28 @@ final class SchedulingLoop: Sendable {
       // The pod may be bound, by this attempt or the one before: it keeps its room until that is known.
       let mayBeBound: Bool = error.leavesOutcomeUnknown || (error as? StatusError)?.code == 409
       if mayBeBound, !pod.isBeingDeleted, nodes.get(name: node) != nil { throw error }
-      unassume(pod)
-      if (error as? StatusError)?.code != 404 {
-        log.warning("binding failed", metadata: ["pod": "\(pod.key)", "error": "\(error)"])
-        queue.retry(key)
+      if (error as? StatusError)?.code == 404 { return unassume(pod) }
+      log.warning("binding failed", metadata: ["pod": "\(pod.key)", "error": "\(error)"])
+      if !mayBeBound, let refusal = error as? StatusError {
+        await report(pod, "running Bind plugin \"DefaultBinder\": \(refusal.message)")
       }
+      decideAgain(pod)
     }
+  }
+
+  /// Takes a decision back, and queues the pod after a pause that doubles with each failed binding.
+  private func decideAgain(_ pod: PodView) {
+    let key: ObjectKey = ObjectKey(pod.object)
+    let earlier: Int = state.withLock { state in
+      let earlier: Int = state.failedBindings[key] ?? 0
+      if state.core.snapshot.places[pod.uid] != nil { state.failedBindings[key] = earlier + 1 }
+      return earlier
+    }
+    unassume(pod)
+    queue.add(
+      key,
+      after: backoffDelay(first: UnschedulablePods.firstPause, doublings: earlier, last: UnschedulablePods.longestPause)
+    )
   }
 
   /// - Returns: false if the pod is to be decided again.
@@ -311,10 +379,12 @@ final class SchedulingLoop: Sendable {
 
   /// Reports a failed PreBind step in an event and in the pod's condition, with Kubernetes' message.
   private func report(_ pod: PodView, _ plugin: FilterPlugin, _ cause: String) async {
-    let text: String = "running PreBind plugin \"\(plugin.rawValue)\": \(cause)"
+    await report(pod, "running PreBind plugin \"\(plugin.rawValue)\": \(cause)")
+  }
+
+  private func report(_ pod: PodView, _ text: String) async {
     events.record(pod.object, .warning, reason: "FailedScheduling", message: text)
-    let nominated = pod.object["status"]["nominatedNodeName"].string
-    try? await client.markUnschedulable(pod, text, reason: "SchedulerError", nominated: nominated)
+    try? await client.markUnschedulable(pod, text, reason: "SchedulerError", nominated: nil)
   }
 
   // MARK: Preemption
@@ -323,13 +393,23 @@ final class SchedulingLoop: Sendable {
   private func evict(_ preemption: Preemption, for pod: PodView) async throws {
     SchedulerMetrics.preempted(preemption.victims.count)
     for victim in preemption.victims {
+      var message: String = "Preempted by pod \(pod.uid) on node \(preemption.node)"
+      // A victim that still waits for its volumes only loses its place.
+      let isWithdrawn: Bool = update { state in
+        guard state.awaitingVolumes.remove(victim.uid) != nil else { return false }
+        state.core.remove(victim, isGone: false, now: .now)
+        return true
+      }
       do {
-        try await client.disrupt(
-          victim, reason: "PreemptionByScheduler",
-          message: "default-scheduler: preempting to accommodate a higher priority pod")
-        events.record(
-          victim.object, .normal, reason: "Preempted",
-          message: "Preempted by pod \(pod.uid) on node \(preemption.node)")
+        if isWithdrawn {
+          claims.forget(victim)
+          queue.add(ObjectKey(victim.object))
+          message += " (in kube-scheduler memory)."
+        } else {
+          try await client.preempt(victim)
+          update { $0.core.noteEviction(of: victim) }
+        }
+        events.record(victim.object, .normal, reason: "Preempted", message: message)
       } catch let error as StatusError where error.isObjectOutdated {}
     }
   }

@@ -7,11 +7,16 @@ import Primitives
 ///
 /// An event wakes the pods that it may help, and may be wrong about that. So each pod has a pause after an attempt, the
 /// longer the more it has had. Where little happens the pause is over before anything wakes it.
+///
+/// Pods wake by priority, and then in the order in which they began to wait. The first few skip their pause, or a pod
+/// that has waited long would lose free room to a newer one, whose pause is shorter.
 struct UnschedulablePods {
   typealias Instant = MonotonicTime
   typealias Woken = (key: ObjectKey, delay: Duration)
 
   private struct Entry {
+    /// The negated priority, and the number of the pod's arrival. The lowest rank goes first.
+    var rank: (Int64, Int)
     var attempts: Int
     var endOfPause: Instant
     /// Nil once the pod is woken.
@@ -20,6 +25,8 @@ struct UnschedulablePods {
     var lastEvent: (message: String, time: Instant)?
   }
 
+  /// How many of the pods that one event wakes skip their pause.
+  static let promptPods: Int = 8
   static let firstPause = Duration.milliseconds(100)
   /// Kubernetes' own default.
   static let longestPause = Duration.seconds(10)
@@ -31,6 +38,7 @@ struct UnschedulablePods {
   private var asleep: [PodNeeds: Set<ObjectKey>] = [:]
   /// The same, by the keys of their PersistentVolumeClaims.
   private var byClaim: [String: Set<ObjectKey>] = [:]
+  private var arrivals: Int = 0
 
   var count: Int { entries.count }
   var isAnyAsleep: Bool { !asleep.isEmpty }
@@ -42,8 +50,10 @@ struct UnschedulablePods {
     endSleep(of: key)
     let attempts: Int = (entries[key]?.attempts ?? 0) + 1
     let pause: Duration = backoffDelay(first: Self.firstPause, doublings: attempts - 1, last: Self.longestPause)
+    if attempts == 1 { arrivals += 1 }
     entries[key] = Entry(
-      attempts: attempts, endOfPause: now + pause, needs: needs, claims: claims, lastEvent: entries[key]?.lastEvent)
+      rank: entries[key]?.rank ?? (-needs.priority, arrivals), attempts: attempts, endOfPause: now + pause,
+      needs: needs, claims: claims, lastEvent: entries[key]?.lastEvent)
     asleep[needs, default: []].insert(key)
     for claim in claims { byClaim[claim, default: []].insert(key) }
   }
@@ -61,7 +71,14 @@ struct UnschedulablePods {
   mutating func wake(usersOf claim: String, now: Instant) -> [Woken] { wake(Array(byClaim[claim] ?? []), now: now) }
 
   mutating func wake(_ keys: [ObjectKey], now: Instant) -> [Woken] {
-    keys.compactMap { key in endSleep(of: key).map { (key, max(.zero, $0 - now)) } }
+    var woken: [Woken] = inOrder(keys.compactMap { key in endSleep(of: key).map { (key, max(.zero, $0 - now)) } })
+    for index in woken.indices.prefix(Self.promptPods) { woken[index].delay = .zero }
+    return woken
+  }
+
+  func inOrder(_ woken: [Woken]) -> [Woken] {
+    if woken.count < 2 { return woken }
+    return woken.map { (pod: $0, rank: entries[$0.key]?.rank ?? (0, 0)) }.sorted { $0.rank < $1.rank }.map(\.pod)
   }
 
   /// - Returns: whether the message is new, or due again.

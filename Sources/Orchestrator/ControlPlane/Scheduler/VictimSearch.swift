@@ -16,7 +16,8 @@ struct VictimSearch {
     self.snapshot = snapshot
     original = CycleState(pod, snapshot)
     countedClasses = Set(original.spread.countedClasses + original.podAffinity.countedClasses)
-    filters = [.nodeUnschedulable, .taintToleration, .nodeResourcesFit] + original.podFilters
+    let needed: [FilterPlugin] = [.nodeUnschedulable, .taintToleration, .nodeResourcesFit] + original.podFilters
+    filters = FilterPlugin.allCases.filter(needed.contains)
   }
 
   /// - Returns: the victims, and how many of them a budget protects; nil if the node needs none, or they don't help.
@@ -51,6 +52,17 @@ struct VictimSearch {
       if position < protected.count { victims.violations += 1 }
     }
     return victims.pods.isEmpty ? nil : victims
+  }
+
+  /// Why a node rejects the pod even without its pods of lower priority.
+  mutating func reasons(against slot: NodeSlot, without lower: [PlacedPod]) -> [String] {
+    var node: NodeInfo = original.node(slot)
+    for pod in lower.reversed() { node.remove(pod) }
+    let counted: [PlacedPod] = lower.filter(isCounted)
+    for pod in counted { snapshot.remove(pod: pod.uid) }
+    defer { for pod in counted { snapshot.place(pod.view, on: pod.node) } }
+    let cycle: CycleState = counted.isEmpty ? original : CycleState(original.pod.view, snapshot)
+    return filters.lazy.map { $0.reasons(against: slot, in: cycle, changed: node) }.first { !$0.isEmpty } ?? []
   }
 
   private func isCounted(_ pod: PlacedPod) -> Bool {

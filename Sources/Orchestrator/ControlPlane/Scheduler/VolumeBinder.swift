@@ -7,7 +7,13 @@ import Synchronization
 /// Gets a pod its volumes once it has a node, and before it is bound: the PreBind step of `VolumeBinding`.
 final class VolumeBinder: Sendable {
   /// The state of binding a pod's volumes.
-  enum Progress { case ready, underWay, timedOut, impossible }
+  enum Progress: Equatable {
+    case ready, underWay
+    /// The decision was outdated. The next one says what the pod lacks.
+    case impossible
+    /// With the cause, in Kubernetes' words.
+    case failed(String)
+  }
 
   private struct State {
     /// By pod uid: the free volume picked for each claim (volume names by claim name), and the time of that decision.
@@ -100,8 +106,7 @@ final class VolumeBinder: Sendable {
     var bound: [VolumeClaimView] = []
     for (_, name, _) in pod.claims {
       guard let claim = claims.get(namespace: pod.namespace, name: name).map(VolumeClaimView.init) else {
-        isReady = false
-        break
+        return .impossible
       }
       if claim.isBound {
         state.withLock { $0.sent[claim.uid] = nil }
@@ -118,11 +123,11 @@ final class VolumeBinder: Sendable {
       if let volume = assumed?.volumes[name] {
         guard try await reserve(volume, for: claim) else { return .impossible }
       } else {
-        guard try await provision(claim, on: node) else { return .impossible }
+        guard try await provision(claim, on: node) else { return .failed("provisioning failed for PVC \"\(name)\"") }
       }
     }
     if isReady { return try await stillExist(bound) ? .ready : .impossible }
-    return assumed.map { .now - $0.at > timeout } == true ? .timedOut : .underWay
+    return assumed.map { .now - $0.at > timeout } == true ? .failed("context deadline exceeded") : .underWay
   }
 
   /// Checks with the API server that the cached claims still exist. A pod's binding can't be undone, and a claim that

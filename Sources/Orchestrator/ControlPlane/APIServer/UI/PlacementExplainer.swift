@@ -35,7 +35,14 @@ final class PlacementExplainer: Sendable {
     let devices: DynamicResources? = await DynamicResources.read(for: pod, version: objects.version) {
       try await objects.list("\($0.plural).\($0.kind.group)").map(\.valueWithoutManagers)
     }
-    var survey = PlacementSurvey(anew: pod, namespaces: namespaces, storage: storage, devices: devices)
+    let group: SpreadGroup = await SpreadGroup.read(for: pod) { type in
+      try await objects.list(type.kind.group.isEmpty ? type.plural : "\(type.plural).\(type.kind.group)")
+        .filter { $0.namespace == pod.namespace && (type == .services || $0.name == pod.controller?.name) }
+        .map(\.valueWithoutManagers)
+    }
+    var survey = PlacementSurvey(
+      anew: pod, namespaces: namespaces, storage: storage, devices: devices, spreadGroup: group,
+      version: objects.version)
     await objects.nodes.parse { survey.add(node: $0) }
     await objects.pods.parse { survey.add(pod: $0) }
     let victimNodes = survey.victimNodes()

@@ -6,7 +6,7 @@ import KubeClient
 enum CachedPod {
   private static let metadata = [
     "name", "namespace", "uid", "resourceVersion", "labels", "ownerReferences", "creationTimestamp",
-    "deletionTimestamp",
+    "deletionTimestamp", "generation",
   ]
   /// The spec fields of a bound pod that are needed to schedule other pods.
   private static let spec = [
@@ -16,6 +16,7 @@ enum CachedPod {
   private static let container = [
     "name", "resources", "allocatedResources", "ports", "restartPolicy", "restartPolicyRules",
   ]
+  private static let pendingContainer: [String] = container + ["image"]
   private static let status = ["phase", "startTime"]
 
   /// Trims a pod. A pending pod loses only its volume mounts, and the other container fields and volumes that don't
@@ -25,12 +26,16 @@ enum CachedPod {
   ///   pending.
   static func trim(_ pod: Value, interner: ValueInterner = ValueInterner()) -> Value {
     var spec = pod["spec"]
+    let isPending: Bool = PodView(pod).nodeName.isEmpty
     for name in ["containers", "initContainers"] {
-      spec[name] = list(spec[name].elements.map { keeping(container, of: $0) })
+      spec[name] = list(spec[name].elements.map { keeping(isPending ? pendingContainer : container, of: $0) })
     }
-    spec["volumes"] = list(spec["volumes"].elements.filter { $0.has("persistentVolumeClaim") || $0.has("ephemeral") })
+    spec["volumes"] = list(
+      spec["volumes"].elements.filter {
+        $0.has("persistentVolumeClaim") || $0.has("ephemeral") || $0.has("image") || InlineDisk($0) != nil
+      })
     let template = pod["metadata"]["generateName"].string ?? ""
-    if PodView(pod).nodeName.isEmpty {
+    if isPending {
       var pending = pod
       pending["spec"] = interner.intern(spec, for: template + "/spec")
       return pending

@@ -10,8 +10,13 @@ extension ClusterSnapshot {
     guard let shortest: [NodeSlot] = lists.min(by: { $0.count < $1.count }), shortest.count < order.count else {
       return nil
     }
+    return mask(of: shortest)
+  }
+
+  /// By slot, whether a node is one of the given ones.
+  func mask(of slots: [NodeSlot]) -> [Bool] {
     var isCandidate: [Bool] = Array(repeating: false, count: infos.count)
-    for slot in shortest { isCandidate[slot] = true }
+    for slot in slots { isCandidate[slot] = true }
     return isCandidate
   }
 

@@ -23,6 +23,9 @@ public struct ClusterSnapshot: Sendable {
   private var slots: [String: NodeSlot] = [:]
   private var freeSlots: [NodeSlot] = []
   private(set) var nodeLabels: LabelIndex<NodeSlot> = LabelIndex()
+  private(set) var images: ImageLocality = ImageLocality()
+  /// The version whose scores apply.
+  var version: KubernetesVersion = .newest
   /// By label: host, zone, and the topology keys that placed pods have named.
   private var topologies = [Topology.hostKey: Topology(), Topology.zoneKey: Topology()]
   /// Labels of namespaces, which pod affinity terms may ask for.
@@ -31,10 +34,12 @@ public struct ClusterSnapshot: Sendable {
   public internal(set) var storage = PodStorage()
   /// The devices of the pod that is to be scheduled; nil if it needs none.
   var devices: DynamicResources?
+  /// The group of the pod that is to be scheduled; nil if its Services and its controller weren't looked up.
+  var spreadGroup: SpreadGroup?
   /// Free volumes that are meant for placed pods: the pod's uid, by the volume's name.
   private(set) var assumedVolumes: [String: String] = [:]
-  /// The inverse of `assumedVolumes`: volume names by pod uid.
-  private var volumesOfPods: [String: [String]] = [:]
+  /// The inverse of `assumedVolumes`: volume names by pod uid and claim name.
+  private var volumesOfPods: [String: [String: String]] = [:]
   /// The uids of the placed pods that have a claim, by its key.
   private var claimUsers: [String: Set<String>] = [:]
   /// Pods that preemption made room for, by uid, each with its nominated node.
@@ -94,6 +99,7 @@ public struct ClusterSnapshot: Sendable {
 
   private mutating func update(_ slot: NodeSlot, to node: NodeView) {
     if infos[slot].isKnown { nodeLabels.remove(slot, labels: infos[slot].object.labels, in: "") }
+    images.update(slot, from: infos[slot].object, to: node)
     infos[slot].update(node)
     if infos[slot].isKnown { nodeLabels.insert(slot, labels: node.labels, in: "") }
     usages[slot] = NodeUsage(infos[slot])
@@ -170,7 +176,7 @@ public struct ClusterSnapshot: Sendable {
   /// - Parameter isReturning: keeps the pod's classes and its node's slot.
   private mutating func remove(pod uid: String, isReturning: Bool) {
     nominated[uid] = nil
-    for name in volumesOfPods.removeValue(forKey: uid) ?? [] where assumedVolumes[name] == uid {
+    for (_, name) in volumesOfPods.removeValue(forKey: uid) ?? [:] where assumedVolumes[name] == uid {
       assumedVolumes[name] = nil
     }
     guard let pod: PlacedPod = places.removeValue(forKey: uid), let slot: NodeSlot = slots[pod.node] else { return }
@@ -208,11 +214,16 @@ public struct ClusterSnapshot: Sendable {
   // MARK: Volumes
 
   /// Keeps free volumes for a pod that counts on a node already.
-  mutating func assume(volumes names: some Sequence<String>, for pod: PodView) {
-    for name in names {
-      assumedVolumes[name] = pod.uid
-      volumesOfPods[pod.uid, default: []].append(name)
-    }
+  mutating func assume(volumes: [String: String], for pod: PodView) {
+    for name in volumes.values { assumedVolumes[name] = pod.uid }
+    if !volumes.isEmpty { volumesOfPods[pod.uid] = volumes }
+  }
+
+  /// What was decided for an unbound claim on behalf of a pod that awaits its binding: a free volume, or else
+  /// provisioning at the pod's node.
+  func assumption(about claim: VolumeClaimView) -> (node: String, volume: String?)? {
+    claimUsers["\(claim.namespace)/\(claim.name)"]?.compactMap { places[$0] }.filter(\.view.nodeName.isEmpty)
+      .min { $0.uid < $1.uid }.map { ($0.node, volumesOfPods[$0.uid]?[claim.name]) }
   }
 
   /// Whether any other placed pod uses the claim.

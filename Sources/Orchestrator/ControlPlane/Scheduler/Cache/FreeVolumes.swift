@@ -58,7 +58,8 @@ struct FreeVolumes: Sendable {
         if groups[group]?.isEmpty == true { groups[group] = nil }
       }
     }
-    guard !isDeleted, volume.claim.isNull, !volume.isBeingDeleted else { return }
+    let isAvailable: Bool = volume.object["status"]["phase"].string ?? "Available" == "Available"
+    guard !isDeleted, isAvailable, volume.claim.isNull, !volume.isBeingDeleted else { return }
     let new: Entry = Entry(volume)
     entries[new.name] = new
     for group in new.groups {
@@ -66,6 +67,8 @@ struct FreeVolumes: Sendable {
       groups[group, default: []].insert(new, at: position)
     }
   }
+
+  func volume(named name: String) -> VolumeView? { entries[name]?.volume }
 
   /// The smallest suitable volume of a class that a node can reach.
   func smallest(of className: String, at node: NodeView, where suits: (Entry) -> Bool) -> Entry? {

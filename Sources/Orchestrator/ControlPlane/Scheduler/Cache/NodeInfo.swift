@@ -10,6 +10,8 @@ public struct NodeInfo: Sendable {
   public private(set) var object = NodeView(.null)
   /// The requests of all pods on the node.
   public private(set) var requested = ResourceAmounts()
+  /// The sum of the pods' `unstatedRequests`.
+  private(set) var unstated: ComputeResources = .zero
   /// In no order.
   private(set) var placed: [PlacedPod] = []
   /// Pods by uid. O(pods of the node).
@@ -43,22 +45,28 @@ public struct NodeInfo: Sendable {
   mutating func add(_ pod: PlacedPod) {
     placed.append(pod)
     requested.add(pod.requests)
+    unstated = unstated + pod.unstated
   }
 
   mutating func tally(_ pod: PodView) {
     tallied += 1
-    requested.add(pod.heldRequests)
+    let held: ResourceAmounts = pod.heldRequests
+    requested.add(held)
+    unstated = unstated + pod.unstatedRequests(beyond: held)
   }
 
   mutating func untally(_ pod: PodView) {
     tallied -= 1
-    requested.subtract(pod.heldRequests)
+    let held: ResourceAmounts = pod.heldRequests
+    requested.subtract(held)
+    unstated = unstated - pod.unstatedRequests(beyond: held)
   }
 
   mutating func remove(_ pod: PlacedPod) {
     guard let index: Int = placed.lastIndex(where: { $0 === pod }) else { return }
     placed.remove(at: index)
     requested.subtract(pod.requests)
+    unstated = unstated - pod.unstated
   }
 }
 
@@ -66,9 +74,12 @@ public struct NodeInfo: Sendable {
 struct ComputeResources: Sendable, Hashable {
   /// The cap on amounts, chosen so that 100 times the sum of two amounts fits in an Int64.
   fileprivate static let most = Int64.max / 256
+  static let zero: ComputeResources = ComputeResources(cpu: 0, memory: 0)
 
   fileprivate(set) var cpu: Int64
   fileprivate(set) var memory: Int64
+
+  init(cpu: Int64, memory: Int64) { (self.cpu, self.memory) = (cpu, memory) }
 
   /// Rounds up.
   init(requested amounts: ResourceAmounts) {
@@ -81,12 +92,16 @@ struct ComputeResources: Sendable, Hashable {
     cpu = Int64(min(amounts["cpu"].nanoUnits / 1_000_000, Int128(Self.most - 1)))
     memory = Int64(min(amounts["memory"].nanoUnits / 1_000_000_000, Int128(Self.most - 1)))
   }
+
+  static func + (a: Self, b: Self) -> Self { Self(cpu: a.cpu + b.cpu, memory: a.memory + b.memory) }
+  static func - (a: Self, b: Self) -> Self { Self(cpu: a.cpu - b.cpu, memory: a.memory - b.memory) }
 }
 
-/// What a scheduling cycle reads of each of hundreds of nodes: plain numbers in one cache line, without references.
+/// What a scheduling cycle reads of each of hundreds of nodes: plain numbers, without references.
 struct NodeUsage: Sendable {
   let allocatable: ComputeResources
   private(set) var requested: ComputeResources
+  let unstated: ComputeResources
   private(set) var pods: Int
   /// Zero for a node with a cordon or a NoSchedule taint.
   private let podLimit: Int64
@@ -95,6 +110,7 @@ struct NodeUsage: Sendable {
   init(_ node: NodeInfo) {
     allocatable = ComputeResources(allocatable: node.allocatable)
     requested = ComputeResources(requested: node.requested)
+    unstated = node.unstated
     pods = node.podCount
     podLimit = node.isCordoned || !node.noScheduleTaints.isEmpty ? 0 : node.podLimit ?? .max
     hasPreferNoScheduleTaints = !node.preferNoScheduleTaints.isEmpty

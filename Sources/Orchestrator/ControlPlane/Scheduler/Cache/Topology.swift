@@ -66,6 +66,12 @@ struct DomainCounts {
     }
   }
 
+  mutating func addNominee(on slot: NodeSlot) {
+    guard let domain: Int = topology.domain(of: slot) else { return }
+    counts[domain] += 1
+    isEmpty = false
+  }
+
   /// The sum of a node's domain; nil for a node without the label.
   subscript(slot: NodeSlot) -> Int64? { topology.domain(of: slot).map { counts[$0] } }
 }

@@ -25,6 +25,8 @@ public final class DynamicResources: Sendable {
   static let unavailable: AllocationFailure = AllocationFailure(reason: "resourceclaim not available on the node")
   /// The API's bound on `reservedFor`.
   private static let mostConsumers: Int = 256
+  /// The API's bound on `firstAvailable`.
+  private static let mostSubrequests: Int = 8
 
   /// The reason why no node can take the pod, if there is one.
   let obstacle: String?
@@ -135,6 +137,22 @@ public final class DynamicResources: Sendable {
       state.ranks[node.name] = rank
       return rank
     }
+  }
+
+  /// A node's score, not yet normalized: for each `firstAvailable` list, one point less for each subrequest passed over.
+  func score(of node: NodeInfo) -> Int64 {
+    var points: Int = -((try? rank(on: node).get()) ?? 0)
+    for claim in settled.toReserve + settled.toAllocate + unallocated.map(\.claim) {
+      for request in claim.requests where request.has("firstAvailable") {
+        let chosen: Int? = request["firstAvailable"].elements.firstIndex { choice in
+          claim.results.contains {
+            $0["request"].string == "\(request["name"].string ?? "")/\(choice["name"].string ?? "")"
+          }
+        }
+        points += Self.mostSubrequests - (chosen ?? 0)
+      }
+    }
+    return Int64(points)
   }
 
   func plan(on node: NodeInfo) -> Result<DevicePlan, AllocationFailure> {

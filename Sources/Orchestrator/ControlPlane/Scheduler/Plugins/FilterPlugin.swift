@@ -16,8 +16,8 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   case volumeBinding = "VolumeBinding"
   case podTopologySpread = "PodTopologySpread"
   case interPodAffinity = "InterPodAffinity"
-  case nodeDeclaredFeatures = "NodeDeclaredFeatures"
   case dynamicResources = "DynamicResources"
+  case nodeDeclaredFeatures = "NodeDeclaredFeatures"
 
   private static let claimTaken: String =
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
@@ -32,10 +32,10 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     switch self {
     case .nodeUnschedulable, .taintToleration: false
     case .nodeName: !cycle.pod.nodeName.isEmpty
-    case .nodeAffinity: !cycle.pod.labels.isEverything || !cycle.pod.affinity.isNull
+    case .nodeAffinity: !cycle.pod.selectsAllNodes
     case .nodePorts: !cycle.pod.hostPorts.isEmpty
     case .nodeResourcesFit: cycle.pod.requests.amounts.contains { $0.name != "cpu" && $0.name != "memory" }
-    case .volumeRestrictions: cycle.volumes.isClaimTaken
+    case .volumeRestrictions: cycle.volumes.isClaimTaken || !cycle.pod.disks.isEmpty
     case .nodeVolumeLimits: cycle.volumeLimits.filters
     case .volumeBinding: cycle.volumes.filters
     case .podTopologySpread: cycle.spread.filters
@@ -48,11 +48,12 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   /// Whether preemption could resolve the filter's rejection.
   ///
   /// - Parameter reasons: the reasons that this filter returned.
-  func isResolvable(_ reasons: [String]) -> Bool {
+  func isResolvable(_ reasons: [String], on slot: NodeSlot, in cycle: CycleState) -> Bool {
     switch self {
     case .nodeUnschedulable, .nodeName, .taintToleration, .nodeAffinity, .volumeBinding: false
     case .nodeDeclaredFeatures, .dynamicResources: false
-    case .nodePorts, .nodeResourcesFit, .volumeRestrictions, .nodeVolumeLimits: true
+    case .nodeResourcesFit: !cycle.exceedsAllocatable(of: slot)
+    case .nodePorts, .volumeRestrictions, .nodeVolumeLimits: true
     case .podTopologySpread: !reasons.contains(PodTopologySpread.missingLabelReason)
     case .interPodAffinity: !reasons.contains(InterPodAffinity.affinityReason)
     }
@@ -68,13 +69,16 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     case .nodeName:
       cycle.pod.nodeName.isEmpty || cycle.pod.nodeName == node.name
         ? [] : ["node(s) didn't match the requested node name"]
-    case .taintToleration: Self.taints(node, cycle.pod.view)
+    case .taintToleration:
+      node.noScheduleTaints.allSatisfy(cycle.pod.view.tolerates) ? [] : ["node(s) had untolerated taint(s)"]
     case .nodeAffinity: Self.affinity(cycle.object(slot), cycle.pod)
     case .nodePorts: Self.hostPorts(node, cycle.pod)
     case .nodeResourcesFit: Self.resources(node, cycle.requests(on: node))
-    case .volumeRestrictions: cycle.volumes.isClaimTaken ? [Self.claimTaken] : []
+    case .volumeRestrictions:
+      cycle.pod.disks.contains { disk in node.placed.contains { disk.isTaken(by: $0.view) } }
+        ? ["node(s) had no available disk"] : cycle.volumes.isClaimTaken ? [Self.claimTaken] : []
     case .nodeVolumeLimits: cycle.volumeLimits.isExceeded(on: node) ? ["node(s) exceed max volume count"] : []
-    case .volumeBinding: cycle.volumes.reason(against: cycle.object(slot)).map { [$0] } ?? []
+    case .volumeBinding: cycle.volumes.reasons(against: cycle.object(slot))
     case .podTopologySpread: cycle.spread.reason(against: slot).map { [$0] } ?? []
     case .interPodAffinity: cycle.podAffinity.reason(against: slot).map { [$0] } ?? []
     case .nodeDeclaredFeatures:
@@ -82,6 +86,11 @@ enum FilterPlugin: String, CaseIterable, Sendable {
         ? [] : ["node(s) didn't match Pod's required features"]
     case .dynamicResources: cycle.devices?.failure(on: node).map { [$0.reason] } ?? []
     }
+  }
+
+  /// The reasons for an explanation. Unlike a pod's status it may name a taint, because its reader may list nodes.
+  func detailedReasons(against slot: NodeSlot, in cycle: CycleState) -> [String] {
+    self == .taintToleration ? Self.taints(cycle.node(slot), cycle.pod.view) : reasons(against: slot, in: cycle)
   }
 
   private static func taints(_ node: NodeInfo, _ pod: PodView) -> [String] {
@@ -93,7 +102,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
   }
 
   private static func affinity(_ node: NodeView, _ pod: PodInfo) -> [String] {
-    if pod.labels.isEverything, pod.affinity.isNull { return [] }
+    if pod.selectsAllNodes { return [] }
     return pod.selects(node)
       ? [] : ["node(s) didn't match Pod's node affinity/selector"]
   }

@@ -20,7 +20,9 @@ struct InterPodAffinity {
   /// By topology key: the weights of the pod's preferred terms, and of placed pods' terms that select it.
   private var weights: [DomainCounts] = []
 
-  init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
+  /// - Parameter nominated: pods that count for required anti-affinity as if they were placed. Otherwise a victim's
+  ///   successor would move into the domain that was cleared, and be preempted in turn.
+  init(_ pod: PodView, _ snapshot: ClusterSnapshot, nominated: [NodeSlot: [PlacedPod]]) {
     let namespaces = snapshot.namespaceLabels
     func selectsPod(_ term: PodAffinityTerm) -> Bool { term.matches(pod.labels, in: pod.namespace, namespaces) }
     func classes(selectedBy terms: [PodAffinityTerm]) -> [EquivalenceClass] {
@@ -39,7 +41,14 @@ struct InterPodAffinity {
     let terms = PodAffinityTerm.required("podAffinity", of: pod)
     required = terms.map { counts(of: $0, selectedBy: terms) }
     isFirst = terms.allSatisfy(selectsPod) && required.allSatisfy(\.isEmpty)
-    antiAffinity = PodAffinityTerm.required("podAntiAffinity", of: pod).map { counts(of: $0, selectedBy: [$0]) }
+    antiAffinity = PodAffinityTerm.required("podAntiAffinity", of: pod).map { term in
+      var avoided: DomainCounts = counts(of: term, selectedBy: [term])
+      for (slot, pods) in nominated
+      where pods.contains(where: { term.matches($0.view.labels, in: $0.view.namespace, namespaces) }) {
+        avoided.addNominee(on: slot)
+      }
+      return avoided
+    }
     var (existing, weights) = ([String: DomainCounts](), [String: DomainCounts]())
     for term in PodAffinityTerm.preferred(of: pod) {
       for pods in classes(selectedBy: [term]) { add(pods, by: term, to: &weights) }
@@ -47,6 +56,11 @@ struct InterPodAffinity {
     for pods in snapshot.classes.withTerms(for: pod) {
       for term in pods.antiAffinityTerms where selectsPod(term) { add(pods, by: term, to: &existing) }
       for term in pods.scoringTerms where selectsPod(term) { add(pods, by: term, to: &weights) }
+    }
+    for (slot, pods) in nominated {
+      for term in pods.lazy.flatMap(\.antiAffinityTerms) where selectsPod(term) {
+        existing[term.topologyKey, default: DomainCounts(snapshot.topology(term.topologyKey))].addNominee(on: slot)
+      }
     }
     existingAntiAffinity = Array(existing.values)
     self.weights = Array(weights.values)

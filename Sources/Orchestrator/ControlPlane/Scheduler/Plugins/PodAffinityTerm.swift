@@ -25,7 +25,9 @@ struct PodAffinityTerm: Sendable {
     let selector = term["namespaceSelector"]
     namespaces = names.isEmpty && selector.isNull ? [owner.namespace] : names
     namespaceSelector = (try? LabelSelector(object: selector)) ?? .nothing
-    labels = Self.selector(of: term, owner)
+    // The API server resolves a term's label keys when it creates the pod, and relabeling the pod doesn't change them.
+    let resolved: [String] = term["labelSelector"]["matchExpressions"].elements.compactMap { $0["key"].string }
+    labels = Self.selector(of: term, owner, except: resolved)
   }
 
   static func all(of pod: PodView) -> [PodAffinityTerm] {
@@ -52,11 +54,11 @@ struct PodAffinityTerm: Sendable {
 
   /// The label selector of a term or spread constraint, with `matchLabelKeys` and `mismatchLabelKeys` filled in from
   /// the labels of `owner`.
-  static func selector(of rule: Value, _ owner: PodView) -> LabelSelector {
+  static func selector(of rule: Value, _ owner: PodView, except resolved: [String] = []) -> LabelSelector {
     var selector = rule["labelSelector"]
     if selector.isNull { return .nothing }
     for (keys, relation) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
-      for key in rule[keys].strings {
+      for key in rule[keys].strings where !resolved.contains(key) {
         guard let value = owner.labels[key].string else { continue }
         selector["matchExpressions"].append([
           "key": Value(key), "operator": Value(relation), "values": [Value(value)],

@@ -15,42 +15,41 @@ struct PodTopologySpread {
     var minimum: Int64 = 0
     /// Whether a node without the topology label gets the worst score. Otherwise the constraint ignores such a node.
     var needsLabel = true
+    /// For each node with matching nominated pods, its domain's lead over the emptiest one once they are placed.
+    var leadsWithNominees: [NodeSlot: Int64] = [:]
   }
 
   /// No preemption can resolve this one.
   static let missingLabelReason = "node(s) didn't match pod topology spread constraints (missing required label)"
-  /// The controller kinds whose pods get the default constraints.
-  private static let spreadOwners = ["ReplicaSet", "ReplicationController", "StatefulSet"]
 
   /// `DoNotSchedule`.
   private var required: [Constraint] = []
   /// `ScheduleAnyway`.
   private var preferred: [Constraint] = []
 
-  init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
-    let rules = pod.object["spec"]["topologySpreadConstraints"].elements
+  init(_ pod: PodInfo, _ snapshot: ClusterSnapshot, nominated: [NodeSlot: [PlacedPod]]) {
+    let rules = pod.view.object["spec"]["topologySpreadConstraints"].elements
     for rule in rules {
       // A node is eligible only if it has the topology keys of all constraints with the same `whenUnsatisfiable`.
       let keys = rules.filter { $0["whenUnsatisfiable"] == rule["whenUnsatisfiable"] }
         .compactMap { $0["topologyKey"].string }
-      let constraint = Self.constraint(rule, pod, snapshot, keys: keys)
+      let constraint = Self.constraint(rule, pod, snapshot, keys: keys, nominated: nominated)
       if rule["whenUnsatisfiable"] == "ScheduleAnyway" {
         preferred.append(constraint)
       } else {
         required.append(constraint)
       }
     }
-    if rules.isEmpty, let owner = pod.controller, Self.spreadOwners.contains(owner.kind) {
-      preferred = Self.defaults(owner.uid, snapshot)
-    }
+    if rules.isEmpty { preferred = Self.defaults(pod, snapshot) }
   }
 
   // MARK: Counting
 
   /// - Parameter keys: labels that a node must have to be eligible.
   private static func constraint(
-    _ rule: Value, _ pod: PodView, _ snapshot: ClusterSnapshot, keys: [String]
+    _ rule: Value, _ info: PodInfo, _ snapshot: ClusterSnapshot, keys: [String], nominated: [NodeSlot: [PlacedPod]]
   ) -> Constraint {
+    let pod: PodView = info.view
     let selector = PodAffinityTerm.selector(of: rule, pod)
     let key = rule["topologyKey"].string ?? ""
     let topology = snapshot.topology(key)
@@ -58,9 +57,7 @@ struct PodTopologySpread {
     for labeled in [topology] + keys.filter({ $0 != key }).map(snapshot.topology) {
       eligible.removeAll { labeled.domain(of: $0) == nil }
     }
-    let spec = pod.object["spec"]
-    if rule["nodeAffinityPolicy"] != "Ignore", !pod.nodeSelector.isEmpty || !spec["affinity"]["nodeAffinity"].isNull {
-      let info: PodInfo = PodInfo(pod)
+    if rule["nodeAffinityPolicy"] != "Ignore", !info.selectsAllNodes {
       eligible.removeAll { !info.selects(snapshot.infos[$0].object) }
     }
     if rule["nodeTaintsPolicy"] == "Honor" {
@@ -69,24 +66,43 @@ struct PodTopologySpread {
     var isEligible = Array(repeating: false, count: snapshot.infos.count)
     for slot in eligible { isEligible[slot] = true }
     var counts = DomainCounts(topology)
-    for pods in snapshot.classes.matching([selector], in: pod.namespace) where !pods.isBeingDeleted {
+    // Unlike elsewhere in Kubernetes, an empty selector counts no pod here.
+    let counted: LabelSelector = selector.isEverything ? .nothing : selector
+    for pods in snapshot.classes.matching([counted], in: pod.namespace) where !pods.isBeingDeleted {
       counts.add(pods) { isEligible[$0] }
     }
     let hasTooFew = rule["minDomains"].int.map { domainCount(of: eligible, in: topology) < $0 } ?? false
-    return Constraint(
+    var constraint: Constraint = Constraint(
       key: key, maxSkew: rule["maxSkew"].integer ?? 1, counts: counts, selectsSelf: selector.matches(pod.labels),
       minimum: hasTooFew ? 0 : eligible.lazy.map { counts[$0] ?? 0 }.min() ?? 0)
+    for (slot, pods) in nominated where isEligible[slot] && rule["whenUnsatisfiable"] != "ScheduleAnyway" {
+      let more: Int = pods.count { $0.view.namespace == pod.namespace && counted.matches($0.view.labels) }
+      guard more > 0, let placed: Int64 = counts[slot] else { continue }
+      let own: Int64 = placed + Int64(more)
+      var least: Int64 = hasTooFew ? 0 : own
+      for other in eligible where topology.domain(of: other) != topology.domain(of: slot) {
+        if least == constraint.minimum { break }
+        least = min(least, counts[other] ?? 0)
+      }
+      constraint.leadsWithNominees[slot] = own - least
+    }
+    return constraint
   }
 
   /// The default constraints, which prefer to spread replicas over hosts and zones. Source: Kubernetes, "Pod Topology
   /// Spread Constraints", built-in default constraints.
-  private static func defaults(_ owner: String, _ snapshot: ClusterSnapshot) -> [Constraint] {
-    let siblings = snapshot.classes.owned(by: owner).filter { !$0.isBeingDeleted }
+  private static func defaults(_ pod: PodInfo, _ snapshot: ClusterSnapshot) -> [Constraint] {
+    let group: SpreadGroup = snapshot.spreadGroup ?? SpreadGroup(pod.view)
+    if group.isEmpty { return [] }
+    let siblings: [EquivalenceClass] = group.members(among: snapshot.classes).filter { !$0.isBeingDeleted }
     let maxSkews: [(String, Int64)] = [(Topology.hostKey, 3), (Topology.zoneKey, 5)]
     return maxSkews.compactMap { key, maxSkew in
       var counts = DomainCounts(snapshot.topology(key))
-      for pods in siblings { counts.add(pods) }
-      return counts.isEmpty ? nil : Constraint(key: key, maxSkew: maxSkew, counts: counts, needsLabel: false)
+      if counts.topology.size == 0 { return nil }
+      // A host that the pod doesn't select is never scored, but its zone may be.
+      let countsAll: Bool = key == Topology.hostKey || pod.selectsAllNodes
+      for pods in siblings { counts.add(pods) { countsAll || pod.selects(snapshot.infos[$0].object) } }
+      return Constraint(key: key, maxSkew: maxSkew, counts: counts, needsLabel: false)
     }
   }
 
@@ -107,7 +123,8 @@ struct PodTopologySpread {
   func reason(against slot: NodeSlot) -> String? {
     for constraint in required {
       guard let count = constraint.counts[slot] else { return Self.missingLabelReason }
-      if count + (constraint.selectsSelf ? 1 : 0) - constraint.minimum > constraint.maxSkew {
+      let lead: Int64 = constraint.leadsWithNominees[slot] ?? count - constraint.minimum
+      if lead + (constraint.selectsSelf ? 1 : 0) > constraint.maxSkew {
         return "node(s) didn't match pod topology spread constraints"
       }
     }
@@ -122,9 +139,11 @@ struct PodTopologySpread {
     if preferred.isEmpty { return nil }
     var sums = Array(repeating: 0.0, count: slots.count)
     var isIgnored = Array(repeating: false, count: slots.count)
+    var scored: [NodeSlot] = slots
+    for constraint in preferred where constraint.needsLabel { scored.removeAll { constraint.counts[$0] == nil } }
     for constraint in preferred {
       let domains =
-        constraint.key == Topology.hostKey ? slots.count : Self.domainCount(of: slots, in: constraint.counts.topology)
+        constraint.key == Topology.hostKey ? scored.count : Self.domainCount(of: scored, in: constraint.counts.topology)
       let weight = log(Double(domains) + 2)
       for index in slots.indices {
         if let count = constraint.counts[slots[index]] {

@@ -54,17 +54,16 @@ struct VolumeBinding {
     let claim: VolumeClaimView
     let name: String
     let className: String
-    /// The volume that names the claim.
+    /// The volume that names the claim, or is about to.
     let reserved: VolumeView?
     let provisioning: VolumeProvisioning
     /// By `FreeVolumes.Entry.traits`; nil for a claim with a selector.
     private var answers: [String: Bool]?
 
-    init(_ claim: VolumeClaimView, _ kind: StorageClassView, _ storage: PodStorage) {
+    init(_ claim: VolumeClaimView, _ kind: StorageClassView, _ storage: PodStorage, assumed: VolumeView?) {
       (self.claim, name, className) = (claim, claim.name, claim.className)
-      reserved = storage.volumes.filter { claim.isNamed(by: $0.claim) }.min {
-        ($0.capacity, $0.name) < ($1.capacity, $1.name)
-      }
+      let naming: [VolumeView] = storage.volumes.filter { claim.isNamed(by: $0.claim) && !$0.isBeingDeleted }
+      reserved = naming.min { ($0.capacity, $0.name) < ($1.capacity, $1.name) } ?? assumed
       provisioning = VolumeProvisioning(claim, kind, storage.catalog)
       answers = claim.object["spec"]["selector"].isNull ? [:] : nil
     }
@@ -94,6 +93,8 @@ struct VolumeBinding {
   init(_ pod: PodView, _ snapshot: ClusterSnapshot) {
     let storage = snapshot.storage
     (free, assumed, podUID) = (storage.free ?? FreeVolumes(storage.volumes), snapshot.assumedVolumes, pod.uid)
+    // A claim that is missing or unusable is reported before one that only has to wait.
+    var delay: String?
     for (_, name, isOwn) in pod.claims where obstacle == nil {
       guard let claim = storage.claims.first(where: { $0.name == name }) else {
         obstacle =
@@ -107,26 +108,32 @@ struct VolumeBinding {
         obstacle = why
       } else if claim.isBeingDeleted {
         obstacle = "persistentvolumeclaim \"\(name)\" is being deleted"
-      } else if claim.isBound || claim.object["status"]["phase"] == "Lost" {
-        if claim.isBound, let volume = storage.volumes.first(where: { $0.name == claim.volumeName }) {
+      } else if claim.object["status"]["phase"] == "Lost" {
+        obstacle = "persistentvolumeclaim \"\(name)\" bound to non-existent persistentvolume \"\(claim.volumeName)\""
+      } else if claim.isBound {
+        if let volume = storage.volumes.first(where: { $0.name == claim.volumeName }) {
           own.append(volume)
         } else {
-          obstacle =
-            "persistentvolumeclaim \"\(name)\" bound to non-existent persistentvolume \"\(claim.volumeName)\""
+          delay = delay ?? "persistentvolume \"\(claim.volumeName)\" not found"
         }
       } else if let kind = storage.classes.first(where: { $0.name == claim.className }), kind.waitsForConsumer,
         claim.volumeName.isEmpty
       {
-        if let node = claim.selectedNode, snapshot.node(named: node) != nil {
+        // Pods that share the claim follow the decision for the first, which the cache may not show yet.
+        let earlier: (node: String, volume: String?)? = snapshot.assumption(about: claim)
+        if let node = earlier?.volume == nil ? earlier?.node ?? claim.selectedNode : claim.selectedNode,
+          snapshot.node(named: node) != nil
+        {
           chosen.insert(node)
           if kind.provisioner != StorageClassView.noProvisioner { continue }
         }
         if choices.contains(where: { $0.claim.name == name }) { continue }
-        choices.append(Choice(claim, kind, storage))
+        choices.append(Choice(claim, kind, storage, assumed: earlier?.volume.flatMap(free.volume)))
       } else {
-        obstacle = "pod has unbound immediate PersistentVolumeClaims"
+        delay = "pod has unbound immediate PersistentVolumeClaims"
       }
     }
+    obstacle = obstacle ?? delay
     choices.sort { ($0.claim.size, $0.claim.name) < ($1.claim.size, $1.claim.name) }
   }
 
@@ -155,29 +162,34 @@ struct VolumeBinding {
 
   var filters: Bool { obstacle != nil || !own.isEmpty || !choices.isEmpty || !chosen.isEmpty }
 
-  /// The reason that storage gives against a node; nil if there is none.
-  func reason(against node: NodeView) -> String? {
-    if let obstacle { return obstacle }
+  /// The reasons that storage gives against a node: one for the bound claims, and one for the others.
+  func reasons(against node: NodeView) -> [String] {
+    if let obstacle { return [obstacle] }
+    var reasons: [String] = []
     if !own.allSatisfy({ $0.isReachable(from: node) }) {
-      return "node(s) didn't match PersistentVolume's node affinity"
+      reasons.append("node(s) didn't match PersistentVolume's node affinity")
     }
-    if !chosen.isEmpty, chosen != [node.name] { return VolumeProvisioning.noVolumeReason }
-    if !own.allSatisfy({ Self.isInZone(node, of: $0) }) { return "node(s) had no available volume zone" }
-    return picks(at: node).reason
+    if !chosen.isEmpty, chosen != [node.name] { return reasons + [VolumeProvisioning.noVolumeReason] }
+    if let reason: String = picks(at: node).reason { reasons.append(reason) }
+    return !reasons.isEmpty || own.allSatisfy { Self.isInZone(node, of: $0) }
+      ? reasons : ["node(s) had no available volume zone"]
   }
 
   /// Older volumes name their zones and regions in labels, several as `a__b`. A node without such labels takes all.
   private static func isInZone(_ node: NodeView, of volume: VolumeView) -> Bool {
-    func places(_ labels: Value) -> [String?] {
-      ["zone", "region"].map {
-        labels["topology.kubernetes.io/\($0)"].string ?? labels["failure-domain.beta.kubernetes.io/\($0)"].string
+    if volume.labels.isEmpty { return true }
+    var places: [(wanted: String?, own: String?)] = []
+    for level in ["zone", "region"] {
+      let stable: String = "topology.kubernetes.io/\(level)"
+      for key in [stable, "failure-domain.beta.kubernetes.io/\(level)"] {
+        places.append((volume.labels[key].string, node.labels[key].string ?? node.labels[stable].string))
       }
     }
-    if volume.labels.isEmpty { return true }
-    let own = places(node.labels)
-    return own == [nil, nil]
-      || zip(places(volume.labels), own).allSatisfy { wanted, place in
-        wanted?.split(separator: "__").contains { String($0) == place } ?? true
+    return places.allSatisfy { $0.own == nil }
+      || places.allSatisfy { wanted, own in
+        let names: [String] = (wanted ?? "").split(separator: "__", omittingEmptySubsequences: false).map(String.init)
+        // An absent or malformed label restricts nothing.
+        return names.contains { $0.isEmpty || $0 == own }
       }
   }
 }

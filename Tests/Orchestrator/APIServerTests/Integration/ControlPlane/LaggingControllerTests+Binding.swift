@@ -20,10 +20,12 @@ extension LaggingControllerTests {
     }
   }
 
-  @Test func `reports no timeout when a node leaves while its volume is made`() async throws {
+  @Test(arguments: ["node", "claim", "provisioner", "preemptor", "deletion"])
+  func `frees the place of a pod whose wait for a volume is cut short`(by cause: String) async throws {
     try await withContext { context, api in
       let loop = SchedulingLoop(client: api, volumeWait: .seconds(600), log: context.log)
       let (key, node): (ObjectKey, Value) = (ObjectKey(namespace: "default", name: "web"), ["metadata": ["name": "n"]])
+      let claims = try #require(loop.volumes.informers.first { $0.type == .volumeClaims })
       let spec: Value = [
         "storageClassName": "slow", "accessModes": ["ReadWriteOnce"], "resources": ["requests": ["storage": "1Gi"]],
       ]
@@ -36,14 +38,37 @@ extension LaggingControllerTests {
       ]
       for informer in loop.volumes.informers { objects[informer.type].map(informer.store) }
       var user = pod(["name": "web"])
+      user["spec"]["containers"][0]["ports"] = [["containerPort": 80, "hostPort": 80]]
+      var rival = user
+      rival["metadata"]["name"] = "rival"
+      rival = try await api.create(.pods, namespace: "default", rival)
       user["spec"]["volumes"] = [["name": "data", "persistentVolumeClaim": ["claimName": "data"]]]
       loop.nodes.store(node)
       loop.pods.store(try await api.create(.pods, namespace: "default", user))
       try await loop.schedule(key, reports: false)
-      loop.nodes.remove(node)
       try await loop.bind(key)
-      #expect(VolumeClaimView(try await api.get(.volumeClaims, namespace: "default", name: "data")).selectedNode == "n")
-      #expect(PodView(try await api.get(.pods, namespace: "default", name: "web")).conditions.isEmpty)
+      var claim = try await api.get(.volumeClaims, namespace: "default", name: "data")
+      #expect(VolumeClaimView(claim).selectedNode == "n")
+      switch cause {
+      case "node": loop.nodes.remove(node)
+      case "claim": claims.remove(claim)
+      case "provisioner":
+        claim["metadata"].remove("annotations")
+        claims.store(claim)
+      case "preemptor": rival["spec"]["priority"] = 1
+      default:
+        user = try #require(loop.pods.get(key))
+        (user["metadata"]["deletionTimestamp"], user["metadata"]["resourceVersion"]) = ("2026-01-01T00:00:00Z", "9999")
+        loop.pods.store(user)
+      }
+      try await loop.bind(key)
+      loop.nodes.store(node)
+      loop.pods.store(rival)
+      for reports in [true, false] { try await loop.schedule(ObjectKey(rival), reports: reports) }
+      try await loop.bind(ObjectKey(rival))
+      #expect(PodView(try await api.get(.pods, namespace: "default", name: "rival")).nodeName == "n")
+      let reasons = PodView(try await api.get(.pods, namespace: "default", name: "web")).conditions.map { $0["reason"] }
+      #expect(reasons == (cause == "provisioner" ? ["SchedulerError"] : []))
     }
   }
 }
