@@ -43,6 +43,7 @@ private struct JobWorld {
   var pods: [(name: String, object: Value)] = []
   var now = Timestamp(secondsSinceEpoch: 1_767_225_600)
   var made = 0
+  var backoff: JobBackoff?
 
   mutating func perform(_ command: GoldenCommand) throws -> String {
     switch command.name {
@@ -131,7 +132,8 @@ private struct JobWorld {
   private mutating func run(steps: Int) -> String {
     var lines: [String] = []
     for _ in 0..<steps {
-      let plan = JobPlan.decide(JobView(job), pods: pods.map { PodView($0.object) }, now: now)
+      let plan = JobPlan.decide(JobView(job), pods: pods.map { PodView($0.object) }, backoff: backoff, now: now)
+      backoff = plan.backoff
       let isQuiet =
         plan.status == job["status"] && plan.release.isEmpty && plan.delete.isEmpty
         && plan.drop.isEmpty && plan.create.isEmpty

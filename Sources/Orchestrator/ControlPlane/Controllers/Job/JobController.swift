@@ -10,11 +10,12 @@ struct JobController: Sendable {
     let queue = WorkQueue<ObjectKey>()
     let expectations = Expectations()
     let pace = Pace()
+    let backoffs: PlanMemory<JobBackoff> = PlanMemory()
     reconciler = Reconciler(name: "job", queue: queue, workers: 5, log: context.log) { key in
       // Whatever keeps others' pods from being released is no reason to leave the Job alone.
       var refusal: (any Error)?
       do { try await Self.releaseStrangers(to: key, context) } catch { refusal = error }
-      try await Self.reconcile(key, context, queue, expectations, pace)
+      try await Self.reconcile(key, context, queue, expectations, pace, backoffs)
       if let refusal { throw refusal }
     }
     context.informer(.jobs).addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
@@ -44,27 +45,24 @@ struct JobController: Sendable {
   /// The Job that holds a pod until it is counted, or held it before it was orphaned; nil for one that is free to go.
   static func trackingJob(of pod: AnyObjectView) -> String? {
     guard pod.finalizers.contains(JobPlan.finalizer) else { return nil }
-    if let owner = pod.controller { return owner.kind == "Job" ? owner.name : nil }
-    return pod.labels["batch.kubernetes.io/job-name"].string
+    if let owner = pod.controller { return owner.kind == "Job" && owner.apiVersion == "batch/v1" ? owner.name : nil }
+    // A manual selector's pods lack the label. No Job has the empty name, so such an orphan is released.
+    return pod.labels["batch.kubernetes.io/job-name"].string ?? ""
   }
 
   static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
-    _ expectations: Expectations, _ pace: Pace
+    _ expectations: Expectations, _ pace: Pace, _ backoffs: PlanMemory<JobBackoff> = PlanMemory()
   ) async throws {
     guard let object = context.informer(.jobs).get(key) else {
       pace.forget(key)
+      backoffs.forget(key)
       expectations.forget(key)
       return
     }
     if isLeaving(key.namespace, context) { return try await releaseAll(of: object, context) }
     let job = JobView(object)
-    // Another controller has it. Source: Kubernetes, "Delegation of managing a Job object".
-    if let manager = object["spec"]["managedBy"].string,
-      manager != "kubernetes.io/job-controller"
-    {
-      return
-    }
+    if job.isManagedElsewhere { return }
     if !job.isFinished,
       try await PodAdoption.adopt(
         into: object, .jobs, selector: DaemonSetController.selector(of: object),
@@ -75,8 +73,9 @@ struct JobController: Sendable {
     let mayAct = try await PodCreation.isSettled(object, context, expectations)
     let (pods, plan) = pace.measure(key) {
       let pods = context.informer(.pods).list(index: ControllerContext.byController, job.uid).map(PodView.init)
-      return (pods, JobPlan.decide(job, pods: pods, now: .now))
+      return (pods, JobPlan.decide(job, pods: pods, hasAllPods: mayAct, backoff: backoffs.recall(job), now: .now))
     }
+    backoffs.keep(plan.backoff, for: job)
     // Counts are written before the pods that they count may go.
     if plan.status != object["status"] {
       var updated = object
@@ -91,12 +90,21 @@ struct JobController: Sendable {
         object, event.isWarning ? .warning : .normal, reason: event.reason,
         message: event.message)
     }
-    for name in plan.release {
-      guard let pod = context.informer(.pods).get(namespace: key.namespace, name: name) else { continue }
-      try await release(pod, context)
-    }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
-    guard mayAct else { return queue.add(key, after: Expectations.patience) }
+    let released: Set<String> = Set(plan.release)
+    let refusal: StatusError? = try await release(each: pods.filter { released.contains($0.name) }, context)
+    if mayAct {
+      try await scale(job, pods, by: plan, context, expectations)
+    } else {
+      queue.add(key, after: Expectations.patience)
+    }
+    if let refusal { throw refusal }
+  }
+
+  private static func scale(
+    _ job: JobView, _ pods: [PodView], by plan: JobPlan, _ context: ControllerContext, _ expectations: Expectations
+  ) async throws {
+    let (object, key): (Value, ObjectKey) = (job.object, ObjectKey(job.object))
     // A surplus pod may have ended since the cache saw it, and must then be counted.
     var dropped: Set<String> = Set(plan.drop)
     for pod in pods where dropped.contains(pod.name) {
@@ -131,6 +139,21 @@ struct JobController: Sendable {
     return true
   }
 
+  /// A pod whose update is refused, as by a webhook, holds up neither the other pods nor the Job.
+  ///
+  /// - Returns: the last refusal.
+  private static func release(
+    each pods: [PodView], ifUnchanged: Bool = false, _ context: ControllerContext
+  ) async throws -> StatusError? {
+    var refusal: StatusError?
+    for pod in pods {
+      do {
+        try await release(pod.object, ifUnchanged: ifUnchanged, context)
+      } catch let error as StatusError where error.code <= 500 && error.code != 429 { refusal = error }
+    }
+    return refusal
+  }
+
   private static func isLeaving(_ namespace: String, _ context: ControllerContext) -> Bool {
     context.informer(.namespaces).get(name: namespace).map { AnyObjectView($0).isBeingDeleted } ?? false
   }
@@ -147,12 +170,15 @@ struct JobController: Sendable {
     let job = context.informer(.jobs).get(key)
     let uid = job.map { AnyObjectView($0).uid }
     // Orphans that the Job may adopt are still to be counted.
-    let selector = job.flatMap { JobView($0).isFinished ? nil : DaemonSetController.selector(of: $0) }
-    for pod in context.informer(.pods).unordered(index: ControllerContext.byTrackingJob, "\(key.namespace)/\(key.name)")
-    where uid == nil || AnyObjectView(pod).controllerUID != uid {
-      let view = AnyObjectView(pod)
-      if view.controllerUID == nil, !view.isBeingDeleted, selector?.matches(view.labels) == true { continue }
-      try await release(pod, context)
+    let selector: LabelSelector? = job.map(JobView.init).flatMap {
+      $0.isFinished || $0.isBeingDeleted || $0.isManagedElsewhere ? nil : DaemonSetController.selector(of: $0.object)
     }
+    let strangers: [PodView] = context.informer(.pods)
+      .unordered(index: ControllerContext.byTrackingJob, "\(key.namespace)/\(key.name)").map(PodView.init)
+      .filter { pod in
+        pod.controllerUID.map { $0 != uid } ?? (pod.isBeingDeleted || selector?.matches(pod.labels) != true)
+      }
+    // Another Job may have adopted an orphan since the cache saw it.
+    if let refusal = try await release(each: strangers, ifUnchanged: true, context) { throw refusal }
   }
 }

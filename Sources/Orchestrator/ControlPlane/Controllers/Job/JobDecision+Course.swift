@@ -10,9 +10,12 @@ extension JobDecision {
 
   /// Notes when the Job began, and pauses.
   mutating func start() {
+    if job.startTime == nil, !job.isSuspended { object["status"]["startTime"] = Value(now) }
+    guard target == nil, !job.isBeingDeleted else { return }
     let known = job.condition("Suspended")
     if job.isSuspended {
-      if known?["status"] != "True" {
+      // A queueing system takes this condition, with no active pod, to mean that the Job's resources are free.
+      if known?["status"] != "True", hasAllPods {
         object.setCondition(
           "Suspended", status: "True", reason: "JobSuspended", message: "Job suspended", now: now,
           extra: ["lastProbeTime": Value(now)])
@@ -28,7 +31,6 @@ extension JobDecision {
         extra: ["lastProbeTime": Value(now)])
       plan.events.append(JobPlan.Event(reason: "Resumed", message: "Job resumed"))
     }
-    if job.startTime == nil { object["status"]["startTime"] = Value(now) }
   }
 
   // MARK: The end
@@ -39,7 +41,6 @@ extension JobDecision {
     if let failure = failure {
       return set("FailureTarget", failure.reason, failure.message)
     }
-    guard !job.isSuspended || job.completions.map({ successes >= $0 }) ?? false else { return }
     // Where every index has come to its end, one that failed outweighs a policy that would be content.
     if job.backoffLimitPerIndex != nil, let completions = job.completions, failedIndexes.count > 0,
       successes + failedIndexes.count >= completions
@@ -53,7 +54,8 @@ extension JobDecision {
     if let completions = job.completions {
       isComplete = successes >= completions
     } else {
-      isComplete = successes > 0 && active.isEmpty
+      // A suspension ends the remaining pods, and none would be started again.
+      isComplete = successes > 0 && hasAllPods && (active.isEmpty || job.isSuspended)
     }
     if isComplete {
       set(
@@ -68,7 +70,7 @@ extension JobDecision {
   }
 
   private var failure: (reason: String, message: String)? {
-    for pod in pods where pod.phase == .failed {
+    for pod in pods where job.counts(asFailed: pod) {
       if case .failJob = JobFailurePolicy.verdict(job, pod) {
         return ("PodFailurePolicy", JobFailurePolicy.message(job, pod))
       }
@@ -77,7 +79,7 @@ extension JobDecision {
       return ("BackoffLimitExceeded", "Job has reached the specified backoff limit")
     }
     if let seconds = job.object["spec"]["activeDeadlineSeconds"].integer, !job.isSuspended,
-      let start = job.startTime, now.since(start) >= .seconds(seconds)
+      now.since(job.startTime ?? now) >= .seconds(seconds)
     {
       return ("DeadlineExceeded", "Job was active longer than specified deadline")
     }
@@ -111,13 +113,13 @@ extension JobDecision {
     guard let target else {
       if let seconds = job.object["spec"]["activeDeadlineSeconds"].integer, !job.isSuspended {
         let begun = job.startTime ?? now
-        wait(seconds - now.since(begun).components.seconds)
+        wait(seconds - max(0, now.since(begun).components.seconds))
       }
       return
     }
     let isQuiet =
       plan.delete.isEmpty && plan.drop.isEmpty && uncounted.succeeded.isEmpty
-      && uncounted.failed.isEmpty && unnoted == 0
+      && uncounted.failed.isEmpty && unnoted == (0, 0) && hasAllPods
       && pods.allSatisfy(\.isFinished)
     guard isQuiet else { return }
     // kube-apiserver wants a start time in a finished Job, also in a suspended one, and no completion before it.
@@ -133,6 +135,12 @@ extension JobDecision {
       plan.events.append(JobPlan.Event(isWarning: true, reason: reason, message: message))
     } else {
       object["status"]["completionTime"] = Value(max(now, start))
+      if successes > job.completions ?? .max {
+        plan.events.append(
+          JobPlan.Event(
+            isWarning: true, reason: "TooManySucceededPods",
+            message: "Too many succeeded pods running after completion count reached"))
+      }
       plan.events.append(JobPlan.Event(reason: "Completed", message: "Job completed"))
     }
   }
@@ -153,7 +161,8 @@ enum SuccessPolicy {
       if let text = rule["succeededIndexes"].string {
         let wanted = JobIndexes(text, below: job.completions ?? 0)
         relevant.formIntersection(wanted.members)
-        needed = count ?? wanted.count
+        // A Job that has shrunk may have fewer of these indexes than the count.
+        needed = min(count ?? .max, wanted.count)
       }
       if let needed, Int64(relevant.count) >= needed, needed > 0 {
         return "Matched rules at index \(number)"

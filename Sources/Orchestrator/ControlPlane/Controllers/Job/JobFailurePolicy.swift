@@ -23,7 +23,8 @@ enum JobFailurePolicy {
         ?? ("", 0)
       subject = "Container \(name) for pod \(pod.key) failed with exit code \(code)"
     } else {
-      let type = rule["onPodConditions"].elements.first { isMet($0, pod) }?["type"].string ?? ""
+      let met: [Value] = rule["onPodConditions"].elements.filter { isMet($0, pod) }.map { $0["type"] }
+      let type = pod.object["status"]["conditions"].elements.map { $0["type"] }.first(where: met.contains)?.string ?? ""
       subject = "Pod \(pod.key) has condition \(type)"
     }
     return "\(subject) matching FailJob rule at index \(number)"

@@ -31,6 +31,8 @@ public struct JobPlan: Sendable, Equatable {
   public var events: [Event] = []
   /// Seconds until time alone may change something.
   public var checkAgainAfter: Int64?
+  /// What the Job's next plan starts from; nil if the Job has finished, or each index has its own back-off.
+  public var backoff: JobBackoff?
 
   public struct Event: Sendable, Equatable {
     public var isWarning = false
@@ -40,17 +42,24 @@ public struct JobPlan: Sendable, Equatable {
 
   static let finalizer = "batch.kubernetes.io/job-tracking"
   static let indexKey = "batch.kubernetes.io/job-completion-index"
-  /// Pods made in one step.
+  /// Pods made or dropped in one step.
   static let mostPerStep = 500
   /// Pods noted as uncounted in one write of the status.
   static let mostUncounted = 500
-  /// The wait after a pod failed: doubled with each in a row. Source: Kubernetes, "Pod backoff failure policy".
+  /// The wait after a pod failed: doubled with each in a row. Kubernetes documents six minutes at most, but waits ten.
   static let firstBackoff: Int64 = 10
-  static let lastBackoff: Int64 = 360
+  static let lastBackoff: Int64 = 600
 
-  /// - Parameter pods: those that the Job controls.
-  public static func decide(_ job: JobView, pods: [PodView], now: Timestamp) -> JobPlan {
+  /// - Parameters:
+  ///   - pods: those that the Job controls.
+  ///   - hasAllPods: false while the cache may lack a pod that was just created. The Job can't end then.
+  ///   - backoff: the previous plan's.
+  public static func decide(
+    _ job: JobView, pods: [PodView], hasAllPods: Bool = true, backoff: JobBackoff? = nil, now: Timestamp
+  ) -> JobPlan {
     var decision = JobDecision(job, pods, now)
+    decision.hasAllPods = hasAllPods
+    if !job.isFinished { decision.plan.backoff = backoff }
     decision.run()
     return decision.plan
   }
@@ -78,12 +87,17 @@ public struct JobView: ObjectView {
     ["Complete", "Failed"].contains { condition($0)?["status"] == "True" }
   }
 
+  /// Whether a deleted pod is replaced only once it has ended. A failure policy needs the pod's exit codes.
+  var waitsForPodsToEnd: Bool { spec["podReplacementPolicy"] == "Failed" || spec.has("podFailurePolicy") }
+  /// Source: Kubernetes, "Delegation of managing a Job object".
+  var isManagedElsewhere: Bool { !spec["managedBy"].isNull && spec["managedBy"] != "kubernetes.io/job-controller" }
+
   /// Whether a pod has failed, or was deleted, where that is as good.
   func counts(asFailed pod: PodView) -> Bool {
     if pod.phase == .failed { return true }
     // One that was deleted before it had a node has nothing that could end.
     if pod.isBeingDeleted, pod.nodeName.isEmpty { return true }
-    return pod.isBeingDeleted && pod.phase != .succeeded && spec["podReplacementPolicy"] != "Failed"
+    return pod.isBeingDeleted && pod.phase != .succeeded && !waitsForPodsToEnd
   }
 }
 
@@ -99,8 +113,11 @@ struct JobDecision {
   var failedIndexes: JobIndexes
   /// Uids noted as ended whose pods still have the finalizer.
   var uncounted: (succeeded: [String], failed: [String]) = ([], [])
-  /// Pods that failed and aren't noted before their successors are there.
-  var unnoted = 0
+  /// Ended pods that aren't noted yet: the status has no room, or their index has no successor.
+  var unnoted: (succeeded: Int, failed: Int) = (0, 0)
+  /// By index, the failed pod that stays until its successor has taken over its counts.
+  var lastFailures: [Int64: PodView] = [:]
+  var hasAllPods: Bool = true
 
   init(_ job: JobView, _ pods: [PodView], _ now: Timestamp) {
     self.job = job
@@ -116,18 +133,14 @@ struct JobDecision {
 
   mutating func run() {
     guard !job.isFinished else { return releaseAll() }
-    if job.isBeingDeleted {
-      releaseAll()
-      return
-    }
     count()
-    start()
     judge()
+    start()
     if target?["type"] == "FailureTarget" {
       plan.delete = active.map(\.name)
-    } else if target != nil || job.isSuspended {
+    } else if target != nil || job.isSuspended && !job.isBeingDeleted {
       plan.drop = active.map(\.name)
-    } else {
+    } else if !job.isBeingDeleted {
       scale()
     }
     finish()
@@ -144,10 +157,20 @@ struct JobDecision {
 
   var active: [PodView] { pods.filter { !$0.isFinished && !$0.isBeingDeleted } }
   /// Deleted and not ended yet.
-  private var terminating: [PodView] { pods.filter { !$0.isFinished && $0.isBeingDeleted } }
+  var terminating: [PodView] { pods.filter { !$0.isFinished && $0.isBeingDeleted } }
 
   static func index(of pod: PodView) -> Int64? {
-    pod.annotations[JobPlan.indexKey].string.flatMap { Int64($0) }
+    pod.annotations[JobPlan.indexKey].string.flatMap { Int64($0) }.flatMap { $0 >= 0 ? $0 : nil }
+  }
+
+  /// Whether an index still needs a pod.
+  func isOpen(_ index: Int64) -> Bool {
+    index < job.completions ?? 0 && !succeededIndexes.contains(index) && !failedIndexes.contains(index)
+  }
+
+  /// Whether a pod's index doesn't exist, as after a Job has shrunk. The outcome of such a pod doesn't count.
+  private func isOutOfRange(_ pod: PodView) -> Bool {
+    job.isIndexed && Self.index(of: pod) ?? .max >= job.completions ?? 0
   }
 
   private func isNoted(_ pod: PodView) -> Bool {
@@ -172,24 +195,20 @@ struct JobDecision {
         object["status"][field] = Value((object["status"][field].integer ?? 0) + counted)
       }
     }
-    var room = JobPlan.mostUncounted - uncounted.succeeded.count - uncounted.failed.count
-    let ended = pods.filter { held[$0.uid] != nil && ($0.isFinished || job.counts(asFailed: $0)) }
+    let outcome: Value? = target?["type"]
+    var ended: [PodView] = []
+    for pod in pods where held[pod.uid] != nil {
+      if pod.isFinished || job.counts(asFailed: pod) || pod.isBeingDeleted && outcome == "FailureTarget" {
+        ended.append(pod)
+      } else if job.isBeingDeleted || pod.isBeingDeleted && outcome != nil {
+        plan.release.append(pod.name)
+      }
+    }
     for pod in ended { settleIndex(of: pod) }
     // A pod that counted as failed because it was deleted may still succeed, and an index has only one outcome.
     failedIndexes = JobIndexes(failedIndexes.members.subtracting(succeededIndexes.members))
-    let needed = lastFailures(ended)
-    for pod in ended {
-      let isCounted = isNoted(pod) || isIgnored(pod) || pod.phase == .succeeded && job.isIndexed
-      if needed.contains(pod.uid) {
-        if !isCounted { unnoted += 1 }
-        continue
-      }
-      if !isCounted, room > 0 {
-        room -= 1
-        if pod.phase == .succeeded { uncounted.succeeded.append(pod.uid) } else { uncounted.failed.append(pod.uid) }
-      }
-      if isCounted || isNoted(pod) { plan.release.append(pod.name) }
-    }
+    if job.backoffLimitPerIndex == nil { updateBackoff(ended) } else { findLastFailures(ended) }
+    note(ended)
     object["status"]["completedIndexes"] =
       job.isIndexed && succeededIndexes.count > 0 ? Value("\(succeededIndexes)") : .null
     if job.backoffLimitPerIndex != nil {
@@ -201,25 +220,45 @@ struct JobDecision {
     }
   }
 
-  /// Where each index fails by itself, its next pod is made with the count of the last one, which stays until then.
-  ///
-  /// - Returns: the uids of pods that still have to hand on their count.
-  private func lastFailures(_ ended: [PodView]) -> Set<String> {
-    guard job.backoffLimitPerIndex != nil, target == nil else { return [] }
-    let replaced = Set(active.compactMap(Self.index))
-    var last: [Int64: PodView] = [:]
-    for pod in ended where pod.phase != .succeeded {
-      guard let index = Self.index(of: pod), index < job.completions ?? 0, !replaced.contains(index),
-        !succeededIndexes.contains(index), !failedIndexes.contains(index)
-      else { continue }
-      if let other = last[index], JobPods.failures(ofIndexIn: other) > JobPods.failures(ofIndexIn: pod) { continue }
-      last[index] = pod
+  /// Notes ended pods in the status, and releases those that it accounts for.
+  private mutating func note(_ ended: [PodView]) {
+    let needed: Set<String> = Set(lastFailures.values.map(\.uid))
+    for pod in ended {
+      let isSuccess: Bool = pod.phase == .succeeded
+      let needsNoNote: Bool = isSuccess ? job.isIndexed : JobFailurePolicy.verdict(job, pod) == .ignore
+      if needsNoNote || isOutOfRange(pod) || isNoted(pod) {
+        if !needed.contains(pod.uid) { plan.release.append(pod.name) }
+      } else if needed.contains(pod.uid) || uncounted.succeeded.count + uncounted.failed.count >= JobPlan.mostUncounted
+      {
+        if isSuccess { unnoted.succeeded += 1 } else { unnoted.failed += 1 }
+      } else {
+        if isSuccess { uncounted.succeeded.append(pod.uid) } else { uncounted.failed.append(pod.uid) }
+        plan.release.append(pod.name)
+      }
     }
-    return Set(last.values.map(\.uid))
   }
 
-  private func isIgnored(_ pod: PodView) -> Bool {
-    pod.phase == .failed && JobFailurePolicy.verdict(job, pod) == .ignore
+  private mutating func updateBackoff(_ ended: [PodView]) {
+    var backoff: JobBackoff = plan.backoff ?? JobBackoff()
+    if plan.backoff == nil {
+      backoff.include(pods.filter { $0.isFinished && !$0.isBeingDeleted && !isOutOfRange($0) }, now: now)
+    }
+    backoff.include(ended.filter { !isOutOfRange($0) }, now: now)
+    plan.backoff = backoff
+  }
+
+  private mutating func findLastFailures(_ ended: [PodView]) {
+    guard target == nil, !job.isBeingDeleted else { return }
+    let replaced = Set(active.compactMap(Self.index))
+    for pod in ended where pod.phase != .succeeded {
+      guard let index = Self.index(of: pod), isOpen(index), !replaced.contains(index) else { continue }
+      if let other = lastFailures[index],
+        (JobPods.attempt(other), JobPods.endTime(other)) > (JobPods.attempt(pod), JobPods.endTime(pod))
+      {
+        continue
+      }
+      lastFailures[index] = pod
+    }
   }
 
   /// Takes an ended pod's index among those that have succeeded, or failed for good. An index counts once, however many
@@ -228,7 +267,7 @@ struct JobDecision {
     guard job.isIndexed, let index = Self.index(of: pod), index < job.completions ?? 0 else { return }
     if pod.phase == .succeeded { return succeededIndexes.insert(index) }
     // Pods that go because the Job has come to its end count as failed, but their indexes haven't.
-    guard target == nil, let limit = job.backoffLimitPerIndex else { return }
+    guard target == nil || !pod.isBeingDeleted, let limit = job.backoffLimitPerIndex else { return }
     let verdict = JobFailurePolicy.verdict(job, pod)
     if verdict == .failIndex || verdict != .ignore && JobPods.failures(ofIndexIn: pod) >= limit {
       failedIndexes.insert(index)
@@ -237,12 +276,12 @@ struct JobDecision {
 
   /// Failures and successes, those that are only noted yet included.
   var failures: Int64 {
-    (object["status"]["failed"].integer ?? 0) + Int64(uncounted.failed.count + unnoted)
+    (object["status"]["failed"].integer ?? 0) + Int64(uncounted.failed.count + unnoted.failed)
   }
   var successes: Int64 {
     job.isIndexed
       ? succeededIndexes.count
-      : (object["status"]["succeeded"].integer ?? 0) + Int64(uncounted.succeeded.count)
+      : (object["status"]["succeeded"].integer ?? 0) + Int64(uncounted.succeeded.count + unnoted.succeeded)
   }
 
   private mutating func writeCounts() {
