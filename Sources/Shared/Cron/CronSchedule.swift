@@ -37,7 +37,9 @@ public struct CronSchedule: Equatable, Sendable {
     while text.last?.isWhitespace == true { text.removeLast() }
     if let meaning = Self.names[text] { text = meaning }
     if text.hasPrefix("@every ") {
-      guard let seconds = Self.seconds(String(text.dropFirst(7))), seconds >= 1 else {
+      let period: String = String(text.dropFirst(7))
+      // Go's form also has fractions, but ends at 292 years.
+      guard let seconds = Self.seconds(period) ?? GoDuration.parse(period)?.components.seconds, seconds >= 1 else {
         throw Failure(description: "failed to parse duration \(text)")
       }
       interval = seconds
@@ -81,7 +83,7 @@ public struct CronSchedule: Equatable, Sendable {
       }
       return number
     }
-    for part in field.split(separator: ",", omittingEmptySubsequences: false) {
+    for part in field.split(separator: ",", omittingEmptySubsequences: field.contains(where: { $0 != "," })) {
       let halves = part.split(separator: "/", omittingEmptySubsequences: false)
       guard halves.count <= 2, let head = halves.first, !head.isEmpty else {
         throw Failure(description: "failed to parse \(part)")

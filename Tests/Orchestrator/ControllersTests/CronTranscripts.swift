@@ -6,7 +6,7 @@ import Testing
 
 /// CronJobs. The language:
 ///
-/// - `cron` has the spec as JSON in its input; it was made at the first `at`.
+/// - `cron` has the spec as JSON in its input; it was made at the first `at`. `edit` sets some of its fields.
 /// - `at TIME` decides at a moment and carries it out; `finish JOB [failed]` ends a Job; `run JOB` starts one by hand.
 /// - `next SCHEDULE from=TIME [zone=HOURS]` prints the schedule's next three times.
 @Suite("CronJobs")
@@ -17,6 +17,7 @@ struct CronTranscripts {
   func transcript(file: String) throws {
     var cron: Value = nil
     var jobs: [Value] = []
+    var memory: ScheduleMemory?
     try Self.runner.run(file) { command in
       switch command.name {
       case "cron":
@@ -24,7 +25,10 @@ struct CronTranscripts {
           "metadata": ["name": "tick", "namespace": "default", "uid": "cron"],
           "spec": try Value(json: Array(command.input.utf8)),
         ]
-        jobs = []
+        (jobs, memory) = ([], nil)
+        return ""
+      case "edit":
+        for field in try Value(json: command.input).members { cron["spec"][field.key] = field.value }
         return ""
       case "finish":
         let name = command.arguments[0]
@@ -40,7 +44,7 @@ struct CronTranscripts {
         let name = Value(command.arguments[0])
         jobs.append(["metadata": ["name": name, "uid": name]])
         return ""
-      case "at": return try Self.decide(&cron, &jobs, try Timestamp(command.arguments[0]))
+      case "at": return try Self.decide(&cron, &jobs, &memory, try Timestamp(command.arguments[0]))
       case "next": return try Self.next(command)
       default: throw GoldenError(message: "unknown command \(command.name)")
       }
@@ -48,10 +52,10 @@ struct CronTranscripts {
   }
 
   private static func decide(
-    _ cron: inout Value, _ jobs: inout [Value], _ now: Timestamp
+    _ cron: inout Value, _ jobs: inout [Value], _ memory: inout ScheduleMemory?, _ now: Timestamp
   ) throws -> String {
     cron["metadata"].setDefault("creationTimestamp", to: Value(now))
-    let plan = CronJobPlan.decide(AnyObjectView(cron), jobs: jobs.map(JobView.init), now: now) {
+    let plan = CronJobPlan.decide(AnyObjectView(cron), jobs: jobs.map(JobView.init), memory: memory, now: now) {
       zone, _ in
       switch zone {
       case nil, "Etc/UTC": 0
@@ -60,6 +64,7 @@ struct CronTranscripts {
       }
     }
     cron["status"] = plan.status
+    memory = plan.memory
     var lines = plan.events.map { "\($0.reason): \($0.message)" }
     for name in plan.delete { lines.append("forget \(name)") }
     for name in plan.replace { lines.append("replace \(name)") }

@@ -9,15 +9,12 @@ struct CronJobController: Sendable {
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
     let expectations = Expectations()
+    let schedules: PlanMemory<ScheduleMemory> = PlanMemory()
     reconciler = Reconciler(name: "cronjob", queue: queue, workers: 5, log: context.log) { key in
-      try await Self.reconcile(key, context, queue, expectations)
+      try await Self.reconcile(key, context, queue, expectations, schedules)
     }
     context.informer(.cronJobs).addHandler { queue.add(ObjectKey($0.object)) }
-    context.informer(.jobs).addHandler { change in
-      let job = AnyObjectView(change.object)
-      guard let owner = job.controller, owner.kind == "CronJob" else { return }
-      queue.add(ObjectKey(namespace: job.namespace, name: owner.name))
-    }
+    context.follow(context.informer(.jobs), for: context.informer(.cronJobs)) { queue.add($0) }
   }
 
   func run() async { await reconciler.run() }
@@ -27,23 +24,29 @@ struct CronJobController: Sendable {
     ZoneDatabase.machine.offset(of: name, at: time.secondsSinceEpoch)
   }
 
-  private static func reconcile(
+  static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
-    _ expectations: Expectations
+    _ expectations: Expectations, _ schedules: PlanMemory<ScheduleMemory>
   ) async throws {
-    guard let object = context.informer(.cronJobs).get(key) else { return expectations.forget(key) }
+    guard let object = context.informer(.cronJobs).get(key) else {
+      schedules.forget(key)
+      return expectations.forget(key)
+    }
     let cron = AnyObjectView(object)
     let isSettled = try await expectations.areMet(key, in: context.informer(.jobs), selector: "", context.client)
     guard isSettled else { return queue.add(key, after: .seconds(1)) }
-    let jobs = context.informer(.jobs).list(index: ControllerContext.byController, cron.uid).map(JobView.init)
-    var plan = CronJobPlan.decide(cron, jobs: jobs, now: .now, offset: offset)
+    let jobs: [JobView] = try await jobs(of: cron, context)
+    var plan = CronJobPlan.decide(cron, jobs: jobs, memory: schedules.recall(cron), now: .now, offset: offset)
+    schedules.keep(plan.memory, for: cron)
+    if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     // An old status would start a Job again that has run and is gone.
     if plan.create != nil, try await !context.isCurrent(cron, .cronJobs) { return }
     for event in plan.events { note(object, event, context) }
-    // Until the status has the newest time, only its Job shows that it has run. Earlier Jobs may fill a quota.
-    let (early, late): ([String], [String]) = plan.create == nil ? ([], plan.delete) : (plan.delete + plan.replace, [])
-    try await delete(early, among: jobs, of: object, key, context)
+    var failure: (any Error)?
     if let job = plan.create {
+      // Earlier Jobs may fill a quota, but one that can't be deleted doesn't stop the schedule.
+      failure = await delete(plan.delete, among: jobs, of: object, key, context)
+      if let error = await delete(plan.replace, among: jobs, of: object, key, context) { throw error }
       let name = AnyObjectView(job).name
       do {
         let made = try await expectations.create(job, .jobs, for: key, context.client)
@@ -64,21 +67,40 @@ struct CronJobController: Sendable {
           JobPlan.Event(
             isWarning: true, reason: "FailedCreate", message: "Error creating job: \(error)"),
           context)
-        throw error
+        failure = error
+        plan.status["lastScheduleTime"] = object["status"]["lastScheduleTime"]
       }
     }
-    if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     if plan.status != object["status"] {
       var updated = object
       updated["status"] = plan.status
       try await context.client.update(.cronJobs, updated, subresource: "status")
     }
-    try await delete(late, among: jobs, of: object, key, context)
+    // Until the status has the newest time, only its Job shows that it has run.
+    if plan.create == nil { failure = await delete(plan.delete, among: jobs, of: object, key, context) }
+    if let failure { throw failure }
   }
 
+  /// The CronJob's Jobs. An active Job that the cache lacks is read again, or a second Job might start beside it.
+  private static func jobs(of cron: AnyObjectView, _ context: ControllerContext) async throws -> [JobView] {
+    var jobs: [JobView] = context.informer(.jobs).list(index: ControllerContext.byController, cron.uid)
+      .map(JobView.init)
+    let cached: Set<String?> = Set(jobs.map(\.uid))
+    for known in cron.object["status"]["active"].elements where !cached.contains(known["uid"].string) {
+      guard let name = known["name"].string,
+        let job = try await context.findCurrent(.jobs, namespace: cron.namespace, name: name).map(JobView.init),
+        job.uid == known["uid"].string, job.controllerUID == cron.uid || job.controllerUID == nil && !job.isFinished
+      else { continue }
+      jobs.append(job)
+    }
+    return jobs
+  }
+
+  /// - Returns: the last error.
   private static func delete(
     _ names: [String], among jobs: [JobView], of object: Value, _ key: ObjectKey, _ context: ControllerContext
-  ) async throws {
+  ) async -> (any Error)? {
+    var failure: (any Error)?
     for name in names {
       guard let uid = jobs.first(where: { $0.name == name })?.uid else { continue }
       do {
@@ -87,8 +109,13 @@ struct CronJobController: Sendable {
         note(
           object, JobPlan.Event(reason: "SuccessfulDelete", message: "Deleted job \(name)"),
           context)
-      } catch let error as StatusError where error.code == 404 {}
+      } catch let error as StatusError where error.code == 404 {
+      } catch {
+        note(object, JobPlan.Event(isWarning: true, reason: "FailedDelete", message: "Deleted job: \(error)"), context)
+        failure = error
+      }
     }
+    return failure
   }
 
   private static func note(

@@ -13,6 +13,8 @@ struct CronJobPlan: Equatable {
   var events: [JobPlan.Event] = []
   /// Seconds until the next time of the schedule.
   var checkAgainAfter: Int64?
+  /// What the CronJob's next plan starts from.
+  var memory: ScheduleMemory?
 
   static let scheduledKey = "batch.kubernetes.io/cronjob-scheduled-timestamp"
   /// More missed times than these are told of. Source: Kubernetes, "Job delays".
@@ -22,16 +24,20 @@ struct CronJobPlan: Equatable {
 
   /// - Parameters:
   ///   - jobs: those that the CronJob controls.
+  ///   - memory: the previous plan's.
   ///   - offset: seconds east of Greenwich at a moment in a named zone (nil: the controllers' own).
   static func decide(
-    _ cron: AnyObjectView, jobs: [JobView], now: Timestamp,
+    _ cron: AnyObjectView, jobs: [JobView], memory: ScheduleMemory? = nil, now: Timestamp,
     offset: (_ zone: String?, Timestamp) -> Int64?
   ) -> CronJobPlan {
     var plan = CronJobPlan(status: cron.object["status"].isNull ? [:] : cron.object["status"])
-    plan.observe(cron, jobs)
+    plan.memory = ScheduleMemory(cron, after: memory, now: now)
     plan.forget(cron, jobs)
-    guard !cron.isBeingDeleted, cron.object["spec"]["suspend"] != true else { return plan }
-    let zone = cron.object["spec"]["timeZone"].string
+    plan.observe(cron, jobs)
+    guard !cron.isBeingDeleted else { return plan }
+    let text: String = cron.object["spec"]["schedule"].string ?? ""
+    let (inlineZone, fields): (String?, String) = splitZone(from: text)
+    let zone: String? = inlineZone ?? cron.object["spec"]["timeZone"].string
     guard offset(zone, now) != nil else {
       plan.events.append(
         JobPlan.Event(
@@ -39,16 +45,30 @@ struct CronJobPlan: Equatable {
           message: "invalid timeZone: \(quoted(zone ?? "")): unknown time zone \(zone ?? "")"))
       return plan
     }
+    guard cron.object["spec"]["suspend"] != true else { return plan }
+    if inlineZone != nil {
+      plan.events.append(
+        JobPlan.Event(
+          isWarning: true, reason: "UnsupportedSchedule",
+          message: "CRON_TZ or TZ used in schedule \(quoted(text)) is not officially supported; use timeZone"))
+    }
     do throws(CronSchedule.Failure) {
-      let schedule = try CronSchedule(cron.object["spec"]["schedule"].string ?? "")
+      let schedule = try CronSchedule(fields)
       plan.start(cron, jobs, schedule, now) { offset(zone, $0) ?? 0 }
     } catch {
       plan.events.append(
         JobPlan.Event(
           isWarning: true, reason: "UnparseableSchedule",
-          message: "unparseable schedule: \(error.description)"))
+          message: "unparseable schedule: \(quoted(text)) : \(error.description)"))
     }
     return plan
+  }
+
+  /// New CronJobs can't name a zone in their schedule, but a cluster that came from Kubernetes may have old ones.
+  private static func splitZone(from schedule: String) -> (zone: String?, fields: String) {
+    guard let prefix = ["TZ=", "CRON_TZ="].first(where: schedule.hasPrefix) else { return (nil, schedule) }
+    let rest: Substring = schedule.dropFirst(prefix.count)
+    return (String(rest.prefix { $0 != " " }), String(rest.drop { $0 != " " }))
   }
 
   /// Keeps the list of running Jobs, and when one last succeeded. What somebody started by hand isn't on the list: no
@@ -68,7 +88,7 @@ struct CronJobPlan: Equatable {
         }
         continue
       }
-      if known != nil {
+      if known != nil, !delete.contains(job.name) {
         let end = job.condition("Complete")?["status"] == "True" ? "Complete" : "Failed"
         events.append(
           JobPlan.Event(
@@ -102,11 +122,11 @@ struct CronJobPlan: Equatable {
       ("Complete", "successfulJobsHistoryLimit", Int64(3)), ("Failed", "failedJobsHistoryLimit", 1),
     ] {
       let limit = cron.object["spec"][key].integer ?? standard
-      let ended = jobs.filter { $0.condition(type)?["status"] == "True" && !$0.isBeingDeleted }
+      let ended = jobs.filter { $0.condition(type)?["status"] == "True" }
         .sorted {
-          ($0.startTime ?? .distantPast, $0.name) < ($1.startTime ?? .distantPast, $1.name)
+          ($0.startTime?.secondsSinceEpoch ?? .max, $0.name) < ($1.startTime?.secondsSinceEpoch ?? .max, $1.name)
         }
-      delete += ended.dropLast(Int(min(limit, Int64(ended.count)))).map(\.name)
+      delete += ended.dropLast(Int(min(limit, Int64(ended.count)))).filter { !$0.isBeingDeleted }.map(\.name)
     }
   }
 
@@ -135,22 +155,15 @@ struct CronJobPlan: Equatable {
     }
     checkAgainAfter = max(1, next.since(now).components.seconds)
     let (due, missed) = lastTime(cron, schedule, now, offset)
-    guard let due else { return }
+    memory?.pendingTime = next
+    guard let due, due > memory?.editTime ?? .distantPast else { return }
+    memory?.pendingTime = due
     if missed > Self.mostMissed {
       events.append(
         JobPlan.Event(
           isWarning: true, reason: "TooManyMissedTimes",
           message: "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or "
             + "check clock skew"))
-    }
-    if let deadline = cron.object["spec"]["startingDeadlineSeconds"].integer,
-      now.since(due) > .seconds(deadline)
-    {
-      events.append(
-        JobPlan.Event(
-          isWarning: true, reason: "MissSchedule",
-          message: "Missed scheduled time to start a job: \(due)"))
-      return
     }
     let name = "\(cron.name)-\(due.secondsSinceEpoch / 60)"
     // It was started, and the status that would say so was not written.
@@ -186,23 +199,21 @@ struct CronJobPlan: Equatable {
   ) -> (time: Timestamp?, missed: Int) {
     var begin =
       cron.object["status"]["lastScheduleTime"].timestamp ?? cron.creationTime ?? now
-    if let deadline = cron.object["spec"]["startingDeadlineSeconds"].integer {
-      let earliest = now.adding(.seconds(-min(deadline, 366 * 86_400)))
-      if earliest > begin { begin = earliest }
+    // The periods of `@every` count from here.
+    var origin: Timestamp = begin
+    if let deadline = cron.object["spec"]["startingDeadlineSeconds"].integer, now.since(begin) > .seconds(deadline) {
+      begin = now.adding(.seconds(-deadline))
+      // Kubernetes always counts from the deadline, and so never runs a period that is longer than the deadline.
+      if let first = schedule.next(after: begin, offset: offset), first <= now { origin = begin }
     }
+    let missed: Int = Self.count(schedule, after: begin, until: now, offset)
     // After a long sleep only the last day's times are looked at: of all that was missed one counts.
     let window = now.adding(.seconds(-86_400))
-    var missed = 0
-    if begin < window, let recent = schedule.next(after: window, offset: offset), recent <= now {
-      missed = Self.count(schedule, after: begin, until: window, offset)
+    if begin < window, let recent = schedule.next(after: window, since: origin, offset: offset), recent <= now {
       begin = window
     }
     var last: Timestamp?
-    while let next = schedule.next(after: begin, offset: offset), next <= now {
-      last = next
-      begin = next
-      missed += 1
-    }
+    while let next = schedule.next(after: last ?? begin, since: origin, offset: offset), next <= now { last = next }
     return (last, missed)
   }
 
