@@ -16,10 +16,10 @@ struct NodeMonitoringFlags: ParsableArguments {
   @Option(help: "Unhealthy nodes per second on which pod eviction starts.")
   var nodeEvictionRate = 0.1
 
-  @Option(help: "Eviction rate in a large cluster once --unhealthy-zone-threshold is reached.")
+  @Option(help: "Eviction rate in a large zone once --unhealthy-zone-threshold is reached.")
   var secondaryNodeEvictionRate = 0.01
 
-  @Option(help: "Node count above which a cluster is large; smaller ones stop evicting at --unhealthy-zone-threshold.")
+  @Option(help: "Node count above which a zone is large; smaller ones stop evicting at --unhealthy-zone-threshold.")
   var largeClusterSizeThreshold = 50
 
   @Option(help: "Fraction of unhealthy nodes at which eviction slows down or stops.")
@@ -27,6 +27,9 @@ struct NodeMonitoringFlags: ParsableArguments {
 
   @Option(help: "Whether an unhealthy node keeps its mounted CSI volumes until it is tainted as out of service.")
   var disableForceDetachOnTimeout: Bool = false
+
+  @Option(help: "Finished pods to keep, beyond which evicted and then the oldest ones are deleted; 0 keeps all.")
+  var terminatedPodGcThreshold: Int = 12_500
 
   func settings() throws -> NodeMonitoring {
     var settings = NodeMonitoring()
@@ -44,6 +47,7 @@ struct NodeMonitoringFlags: ParsableArguments {
     settings.largeClusterSize = largeClusterSizeThreshold
     settings.unhealthyThreshold = unhealthyZoneThreshold
     settings.forcesDetachOnTimeout = !disableForceDetachOnTimeout
+    settings.endedPodLimit = terminatedPodGcThreshold
     return settings
   }
 

@@ -1,5 +1,5 @@
-import HostEnvironment
 import KubeAPI
+import KubeClient
 import Testing
 
 @testable import Controllers
@@ -8,24 +8,20 @@ import Testing
 @Suite("Node monitoring")
 struct NodeMonitoringTests {
   @Test(
-    "evictions slow down or stop while many nodes are lost",
+    "evictions slow down or stop while most of a zone is lost",
     arguments: [
       // ready, not ready, rate
-      (3, 0, 0.1), (2, 1, 0.1), (1, 2, 0.1), (0, 3, nil), (2, 3, nil), (3, 3, 0.1), (20, 30, nil),
-      (30, 40, 0.01), (60, 10, 0.1), (0, 60, nil),
+      (3, 0, 0.1), (2, 1, 0.1), (1, 2, 0.1), (0, 3, 0.1), (2, 3, 0), (3, 3, 0.1), (20, 30, 0),
+      (30, 40, 0.01), (60, 10, 0.1), (0, 60, 0.1),
     ] as [(Int, Int, Double?)])
   func rate(ready: Int, notReady: Int, expected: Double?) {
     #expect(NodeMonitoring().evictionRate(ready: ready, notReady: notReady) == expected)
   }
 
-  @Test("nodes take turns at the rate")
-  func pace() {
-    let pace = EvictionPace()
-    let start = MonotonicTime.now
-    #expect(pace.takeTurn(rate: 0.1, now: start))
-    #expect(!pace.takeTurn(rate: 0.1, now: start + .seconds(9)))
-    #expect(pace.takeTurn(rate: 0.1, now: start + .seconds(10)))
-    #expect(!pace.takeTurn(rate: 0, now: start + .seconds(1_000)))
+  @Test(arguments: ["renewTime", "holderIdentity"])
+  func `only a renewal of a Lease is a heartbeat`(field: String) {
+    let change: Informer.Change = .updated(old: [:], new: ["spec": [field: "x"]])
+    #expect(NodeLifecycleController.isRenewal(change) == (field == "renewTime"))
   }
 
   @Test("who waits for a turn gets no NoExecute taint yet, and who has one keeps it")
@@ -83,6 +79,6 @@ struct NodeMonitoringTests {
     #expect(after(1) == 15)
     #expect(after(-1) == 15)
     #expect(after(-11) == 0)
-    #expect(after(5_000) == 300)
+    #expect(after(20_000) == 300)
   }
 }

@@ -41,6 +41,11 @@ struct NodeTranscripts {
         ]
       ]
     }
+    if let type = command.value("condition") {
+      node["status"]["conditions"].append(["type": Value(type), "status": "True"])
+    }
+    node["spec"]["unschedulable"] = Value(command.has("cordoned"))
+    node["metadata"]["labels"]["kubernetes.io/os"] = Value(command.value("os"))
     for word in command.arguments where word.hasPrefix("taint=") {
       let parts = word.dropFirst("taint=".count).split(separator: ":").map(String.init)
       node["spec"]["taints"].append(["key": Value(parts[0]), "effect": Value(parts[1])])
@@ -59,6 +64,7 @@ struct NodeTranscripts {
       let texts = taints.elements.map { "\($0["key"].string!):\($0["effect"].string!)" }
       lines.append("taints: " + (texts.isEmpty ? "none" : texts.joined(separator: ", ")))
     }
+    if !plan.labels.isEmpty { lines.append("labels: " + plan.labels.jsonString) }
     return lines.isEmpty ? "nothing" : lines.joined(separator: "\n")
   }
 }

@@ -40,6 +40,15 @@ struct PodCIDRAllocatorTests {
     #expect(allocator.first(besides: [])?.description == "10.1.0.0/24")
   }
 
+  @Test("is a deleted node's only if no other is free")
+  func freed() throws {
+    let all = try #require(CIDR(pool: "10.0.0.0/23"))
+    let allocator = try #require(PodCIDRAllocator(cluster: all, prefixLength: 24))
+    let blocks = ["10.0.0.0/24", "10.0.1.0/24"].compactMap { CIDR(pool: $0) }
+    #expect(allocator.choose(besides: [], avoiding: [blocks[0]]) == blocks[1])
+    #expect(allocator.choose(besides: [blocks[1]], avoiding: [blocks[0]]) == blocks[0])
+  }
+
   @Test("must be in the cluster's")
   func lengths() throws {
     let cluster = try #require(CIDR(pool: "10.244.0.0/16"))

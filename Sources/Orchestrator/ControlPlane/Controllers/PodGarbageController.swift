@@ -12,8 +12,6 @@ struct PodGarbageController: Sendable {
   enum Limits {
     /// How often it looks.
     static let interval = Duration.seconds(20)
-    /// Ended pods that stay. Source: `--terminated-pod-gc-threshold`.
-    static let endedPods = 12_500
     /// Looks at which a node must be missing: one that is only just registering isn't gone.
     static let looksWithoutNode = 3
   }
@@ -33,7 +31,7 @@ struct PodGarbageController: Sendable {
       missing = missing.filter { absent.contains($0.key) }
       for node in absent { missing[node, default: 0] += 1 }
       let gone = await confirm(missing.filter { $0.value >= Limits.looksWithoutNode }.map(\.key)) { $0 == nil }
-      for pod in Self.garbage(pods, lostNodes: gone, deadNodes: dead, keeping: Limits.endedPods) {
+      for pod in Self.garbage(pods, lostNodes: gone, deadNodes: dead, keeping: context.monitoring.endedPodLimit) {
         do {
           // A finalizer may keep it: whoever looks at it then should see that it runs nowhere.
           if !pod.isFinished { try await fail(pod, isLost: gone.contains(pod.nodeName)) }
@@ -61,9 +59,10 @@ struct PodGarbageController: Sendable {
 
   /// Says that a pod has ended, and if its node is gone, that this is why.
   private func fail(_ pod: PodView, isLost: Bool) async throws {
-    var status: Value = ["phase": "Failed"]
+    var status: Value = ["phase": "Failed", "observedGeneration": pod.object["metadata"]["generation"]]
     if isLost {
       status["conditions"] = [.disruptionTarget(reason: "DeletionByPodGC", message: "PodGC: node no longer exists")]
+      status["conditions"][0]["observedGeneration"] = pod.object["metadata"]["generation"]
     }
     try await context.client.patchStatus(of: pod, status)
   }
@@ -79,6 +78,7 @@ struct PodGarbageController: Sendable {
   /// - Parameters:
   ///   - lostNodes: those that are no longer known.
   ///   - deadNodes: those that are out of service.
+  ///   - keeping: how many ended pods stay; all if it is not positive. Evicted pods go first, as they have no logs.
   static func garbage(
     _ pods: [PodView], lostNodes: Set<String>, deadNodes: Set<String> = [], keeping: Int
   ) -> [PodView] {
@@ -87,11 +87,11 @@ struct PodGarbageController: Sendable {
         || pod.isBeingDeleted && (pod.nodeName.isEmpty || deadNodes.contains(pod.nodeName))
     }
     let ended = pods.filter { $0.isFinished && !lostNodes.contains($0.nodeName) }
-    if ended.count > keeping {
-      garbage += ended.sorted {
-        ($0.creationTime ?? .distantPast, $0.name) < ($1.creationTime ?? .distantPast, $1.name)
-      }.prefix(ended.count - keeping)
+    func order(_ pod: PodView) -> (Int, Timestamp, String) {
+      let isEvicted: Bool = pod.phase == .failed && pod.object["status"]["reason"] == "Evicted"
+      return (isEvicted ? 0 : 1, pod.creationTime ?? .distantPast, pod.name)
     }
+    if keeping > 0, ended.count > keeping { garbage += ended.sorted { order($0) < order($1) }.dropLast(keeping) }
     return garbage
   }
 }

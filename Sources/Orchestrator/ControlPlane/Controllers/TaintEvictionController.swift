@@ -17,14 +17,14 @@ struct TaintEvictionController: Sendable {
     context.informer(.pods).addHandler { change in
       let pod = PodView(change.object)
       switch change {
-      case .deleted: return pending.forget(pod.uid)
+      case .deleted: return Self.cancel(pod, context, pending)
       case .updated(let old, _)
       where PodView(old).nodeName == pod.nodeName && PodView(old).tolerations == pod.tolerations
         && PodView(old).isReady == pod.isReady:
         return
       default: break
       }
-      guard !pod.nodeName.isEmpty, !pod.isFinished, !pod.isBeingDeleted,
+      guard !pod.nodeName.isEmpty, !Self.isEvicted(pod),
         let node = context.informer(.nodes).get(name: pod.nodeName), Self.evicts(node)
       else { return }
       queue.add(ObjectKey(pod.object))
@@ -52,6 +52,11 @@ struct TaintEvictionController: Sendable {
     NodeView(node).taints.contains { $0["effect"] == "NoExecute" }
   }
 
+  /// A pod that a user has deleted still gets the condition, by which a Job tells a disruption from a failure.
+  private static func isEvicted(_ pod: PodView) -> Bool {
+    pod.isBeingDeleted && pod.condition("DisruptionTarget")?["reason"] == "DeletionByTaintManager"
+  }
+
   private static func hasMachineProblem(_ node: NodeView) -> Bool {
     node.condition("Ready")?["reason"].string == NodeView.machineProblem
   }
@@ -64,9 +69,9 @@ struct TaintEvictionController: Sendable {
   }
 
   /// When a pod has to leave its node.
-  enum Verdict: Equatable {
-    case stays
+  enum Verdict: Comparable {
     case leaves(inSeconds: Int64)
+    case stays
   }
 
   /// Whether a pod may stay on a node with these taints, and how long.
@@ -90,37 +95,60 @@ struct TaintEvictionController: Sendable {
     return verdict
   }
 
+  /// Judges each taint by how long it has been watched, since `kubectl taint` records no time.
+  ///
+  /// - Parameter starts: when each taint was first seen, by key; updated to the current taints.
+  static func verdict(
+    _ pod: PodView, on node: NodeView, starts: inout [String: Duration], observed: Duration, now: Timestamp
+  ) -> Verdict {
+    let known: [String: Duration] = exchange(&starts, with: [:])
+    var earliest: Verdict = .stays
+    for taint in taints(of: node, against: pod) where taint["effect"] == "NoExecute" {
+      // A node that is not ready and then unreachable has one outage.
+      let key: String = NodeHealthPlan.isEvictionTaint(taint) ? NodeHealthPlan.notReadyKey : taint["key"].string ?? ""
+      let start: Duration = known[key] ?? observed
+      let own: Verdict = verdict(pod, taints: [taint], seen: now.adding(start - observed), now: now)
+      if own != .stays { starts[key] = start }
+      earliest = min(earliest, own)
+    }
+    return earliest
+  }
+
+  private static func cancel(_ pod: PodView, _ context: ControllerContext, _ pending: PendingEvictions) {
+    guard pending.forget(pod.uid), pod.condition("DisruptionTarget")?["reason"] != "DeletionByTaintManager" else {
+      return
+    }
+    context.events.record(
+      pod.object, .normal, reason: "TaintManagerEviction", message: "Cancelling deletion of Pod \(pod.key)")
+  }
+
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
     _ pending: PendingEvictions
   ) async throws {
     guard let object = context.informer(.pods).get(key) else { return }
     let pod = PodView(object)
-    guard !pod.isFinished, !pod.isBeingDeleted,
+    guard !isEvicted(pod),
       let node = context.informer(.nodes).get(name: pod.nodeName).map(NodeView.init)
     else { return }
-    func tell(_ message: String) {
-      context.events.record(object, .normal, reason: "TaintManagerEviction", message: message)
-    }
-    let (start, observed, now) = (pending.start(of: pod.uid), context.observed.elapsed(), Timestamp.now)
-    let seen: Timestamp = now.adding((start ?? observed) - observed)
-    var decision: Verdict = verdict(pod, taints: taints(of: node, against: pod), seen: seen, now: now)
+    let (observed, now): (Duration, Timestamp) = (context.observed.elapsed(), .now)
+    var starts: [String: Duration] = pending.starts(of: pod.uid)
+    var decision: Verdict = verdict(pod, on: node, starts: &starts, observed: observed, now: now)
     if decision == .leaves(inSeconds: 0) {
       // The node may be back, or the pod have a new toleration, while the caches lag.
       let node: NodeView = NodeView(try await context.client.find(.nodes, name: node.name) ?? .null)
       guard let current = try await context.client.find(.pods, namespace: key.namespace, name: key.name),
         PodView(current).uid == pod.uid
       else { return }
-      decision = verdict(PodView(current), taints: taints(of: node, against: PodView(current)), seen: seen, now: now)
+      decision = verdict(PodView(current), on: node, starts: &starts, observed: observed, now: now)
     }
     switch decision {
-    case .stays:
-      if start != nil { tell("Cancelling deletion of Pod \(key)") }
-      return pending.forget(pod.uid)
+    case .stays: return cancel(pod, context, pending)
     case .leaves(let seconds) where seconds > 0:
-      pending.note(pod.uid, start ?? observed)
+      pending.note(pod.uid, starts)
       return queue.add(key, after: .seconds(seconds))
-    case .leaves: tell("Marking for deletion Pod \(key)")
+    case .leaves:
+      context.events.record(object, .normal, reason: "TaintManagerEviction", message: "Marking for deletion Pod \(key)")
     }
     do {
       try await context.client.disrupt(
@@ -129,11 +157,12 @@ struct TaintEvictionController: Sendable {
   }
 }
 
-/// Since when pods are to leave that may still stay for a while, by uid and on the `ObservedClock`.
+/// Since when pods are to leave that may still stay for a while, by uid and taint, on the `ObservedClock`.
 private final class PendingEvictions: Sendable {
-  private let starts = Mutex<[String: Duration]>([:])
+  private let pods: Mutex<[String: [String: Duration]]> = Mutex([:])
 
-  func start(of pod: String) -> Duration? { starts.withLock { $0[pod] } }
-  func note(_ pod: String, _ start: Duration) { starts.withLock { $0[pod] = start } }
-  func forget(_ pod: String) { _ = starts.withLock { $0.removeValue(forKey: pod) } }
+  func starts(of pod: String) -> [String: Duration] { pods.withLock { $0[pod] } ?? [:] }
+  func note(_ pod: String, _ starts: [String: Duration]) { pods.withLock { $0[pod] = starts } }
+  /// - Returns: whether an eviction was pending.
+  func forget(_ pod: String) -> Bool { pods.withLock { $0.removeValue(forKey: pod) } != nil }
 }

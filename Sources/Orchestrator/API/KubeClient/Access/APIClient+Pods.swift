@@ -11,7 +11,9 @@ extension APIClient {
 
   /// Sets the pod's `DisruptionTarget` condition and deletes the pod. Disruption budgets aren't checked.
   public func disrupt(_ pod: PodView, reason: String, message: String) async throws {
-    try await patchStatus(of: pod, ["conditions": [.disruptionTarget(reason: reason, message: message)]])
+    var condition: Value = .disruptionTarget(reason: reason, message: message)
+    condition["observedGeneration"] = pod.object["metadata"]["generation"]
+    try await patchStatus(of: pod, ["conditions": [condition]])
     try await delete(.pods, namespace: pod.namespace, name: pod.name, uid: pod.uid)
   }
 }

@@ -1,6 +1,3 @@
-import HostEnvironment
-import Synchronization
-
 /// How nodes are watched and how fast lost ones are given up: kube-controller-manager's flags of the same names.
 public struct NodeMonitoring: Sendable {
   /// How often silence is looked for: `--node-monitor-period`.
@@ -11,43 +8,25 @@ public struct NodeMonitoring: Sendable {
   public var startupGracePeriod: Duration = .seconds(60)
   /// Nodes a second whose pods may begin to leave: `--node-eviction-rate`.
   public var evictionRate = 0.1
-  /// The same where many nodes are lost in a large cluster: `--secondary-node-eviction-rate`.
+  /// The same where many nodes are lost in a large zone: `--secondary-node-eviction-rate`.
   public var secondaryEvictionRate = 0.01
-  /// From how many nodes on a cluster is large; in a smaller one nothing is evicted while many nodes are
+  /// From how many nodes on a zone is large; in a smaller one no eviction starts while many nodes are
   /// lost: `--large-cluster-size-threshold`.
   public var largeClusterSize = 50
   /// The part of the nodes that must be lost to be many: `--unhealthy-zone-threshold`.
   public var unhealthyThreshold = 0.55
   /// Whether a lost node's volumes are detached after a while: not with `--disable-force-detach-on-timeout`.
   public var forcesDetachOnTimeout: Bool = true
+  /// Ended pods that stay, or all if it is not positive: `--terminated-pod-gc-threshold`.
+  public var endedPodLimit: Int = 12_500
 
   public init() {}
 
-  /// How fast pods may be evicted while so many nodes are ready and so many aren't, in nodes a second; nil
-  /// for not at all. When no node is ready it is rather the control plane that is cut off, and when most
-  /// aren't, moving their pods to the few others would bury those.
-  /// Source: Kubernetes, "Nodes", "Rate limits on eviction". There is one zone here.
-  func evictionRate(ready: Int, notReady: Int) -> Double? {
-    guard notReady > 0 else { return evictionRate }
-    if ready == 0 { return nil }
-    let isTrouble =
-      notReady > 2 && Double(notReady) / Double(ready + notReady) >= unhealthyThreshold
-    if !isTrouble { return evictionRate }
-    return ready + notReady > largeClusterSize ? secondaryEvictionRate : nil
-  }
-}
-
-/// When the next node's pods may begin to leave.
-final class EvictionPace: Sendable {
-  private let last = Mutex<MonotonicTime?>(nil)
-
-  /// Takes a turn, if one is due.
-  func takeTurn(rate: Double, now: MonotonicTime) -> Bool {
-    guard rate > 0 else { return false }
-    return last.withLock { last in
-      if let last, now - last < .seconds(1 / rate) { return false }
-      last = now
-      return true
+  /// How fast evictions may start in a zone with such nodes, in nodes a second. See ``ZoneHealth``.
+  func evictionRate(ready: Int, notReady: Int) -> Double {
+    guard ready > 0, notReady > 2, Double(notReady) / Double(ready + notReady) >= unhealthyThreshold else {
+      return evictionRate
     }
+    return ready + notReady > largeClusterSize ? secondaryEvictionRate : 0
   }
 }

@@ -46,7 +46,7 @@ struct NodeTTLController: Sendable {
 final class ClusterSize: Sendable {
   /// Neighbours overlap, so that one node that comes and goes doesn't change them all.
   private static let steps: [(nodes: ClosedRange<Int>, seconds: Int)] = [
-    (0...100, 0), (90...500, 15), (450...1_000, 30), (900...2_000, 60), (1_800...10_000, 300), (9_000...Int.max, 600),
+    (0...100, 0), (90...500, 15), (450...1_000, 30), (900...2_000, 60), (1_800...Int.max, 300),
   ]
 
   private let state = Mutex((nodes: 0, step: 0))

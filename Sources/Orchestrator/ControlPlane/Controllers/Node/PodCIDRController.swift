@@ -26,6 +26,11 @@ public struct PodCIDRAllocator: Sendable {
     self.services = services
   }
 
+  /// Takes a deleted node's CIDR last: that machine may still run pods, and other nodes may still route to it.
+  func choose(besides taken: [CIDR], avoiding freed: [CIDR]) -> CIDR? {
+    first(besides: taken + freed) ?? first(besides: taken)
+  }
+
   /// The first CIDR that overlaps none of `taken`; nil if there is none. O(n) for n CIDRs.
   func first(besides taken: [CIDR]) -> CIDR? {
     let all: [CIDR] = taken.filter(cluster.overlaps) + (services.map { [$0] } ?? [])
@@ -61,7 +66,10 @@ struct PodCIDRController: Sendable {
       }
       try await Self.reconcile(node, key, allocators, context, given)
     }
-    context.informer(.nodes).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.nodes).addHandler { change in
+      if case .deleted(let node) = change { given.noteFreed(CIDR.allAssigned(to: node), AnyObjectView(node).name) }
+      queue.add(ObjectKey(change.object))
+    }
   }
 
   func run() async { await reconciler.run() }
@@ -70,9 +78,9 @@ struct PodCIDRController: Sendable {
     _ node: Value, _ key: ObjectKey, _ allocators: [PodCIDRAllocator], _ context: ControllerContext,
     _ given: AssignedCIDRs
   ) async throws {
-    guard node["spec"]["podCIDR"].isEmpty else { return }
+    guard node["spec"]["podCIDR"].isEmpty, !AnyObjectView(node).isBeingDeleted else { return }
     let taken = context.informer(.nodes).unordered().flatMap(CIDR.allAssigned) + given.all(besides: key.name)
-    let blocks = allocators.compactMap { $0.first(besides: taken) }
+    let blocks = allocators.compactMap { $0.choose(besides: taken, avoiding: given.freed(besides: key.name)) }
     // All families or none: a node's pod CIDRs can't be changed later.
     guard blocks.count == allocators.count else {
       context.events.record(
@@ -93,13 +101,27 @@ struct PodCIDRController: Sendable {
       // response was lost. Record that CIDR as taken, because the cache doesn't show it yet.
       let now = try await context.client.list(.nodes, fieldSelector: FieldSelector.text(name: key.name))["items"][0]
       given.note(CIDR.allAssigned(to: now), key.name)
+    } catch {
+      context.events.record(
+        node, .warning, reason: "CIDRAssignmentFailed", message: "Node \(key.name) status is now: CIDRAssignmentFailed")
+      throw error
     }
   }
 }
 
-/// Assignments that the cache doesn't show yet.
+/// Assignments that the cache doesn't show yet, or no longer.
 private final class AssignedCIDRs: Sendable {
+  /// So many deleted nodes are remembered.
+  private static let mostDeleted: Int = 1_024
+
   private let blocks = Mutex<[String: [CIDR]]>([:])
+  private let deleted: Mutex<[(node: String, blocks: [CIDR])]> = Mutex([])
+
+  func noteFreed(_ freed: [CIDR], _ node: String) {
+    deleted.withLock { $0 = $0.suffix(Self.mostDeleted - 1) + [(node, freed)] }
+  }
+
+  func freed(besides node: String) -> [CIDR] { deleted.withLock { $0.filter { $0.node != node }.flatMap(\.blocks) } }
 
   func note(_ given: [CIDR], _ node: String) { blocks.withLock { $0[node] = given.isEmpty ? nil : given } }
   func forget(_ node: String) { _ = blocks.withLock { $0.removeValue(forKey: node) } }

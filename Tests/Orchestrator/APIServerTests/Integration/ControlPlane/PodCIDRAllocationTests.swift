@@ -50,17 +50,19 @@ struct PodCIDRAllocationTests {
     let all = (0..<4).map { "10.244.\($0).0/24,fd00:244\($0 == 0 ? "" : ":0:\($0)")::/64" }
     try await join("a", "b", "c", "d")
     #expect(try await given("a", "b", "c", "d").sorted() == all)
-    let former = try await given("b")
+    let ofB = try await given("b")[0].split(separator: ",")
+    let ofC = try await given("c")[0].split(separator: ",")
     try await join("heir")
     while try await !api.list(.events)["items"].elements.contains(where: { $0["reason"] == "CIDRNotAvailable" }) {
       try await Task.sleep(for: .milliseconds(20))
     }
     try await api.delete(.nodes, name: "b")
-    #expect(try await given("heir") == former)
+    // A deleted node's range is taken last, and IPv6 has others left.
+    #expect(try await given("heir") == ["\(ofB[0]),fd00:244:0:4::/64"])
     // Back again, it waits for another one's.
     try await join("b")
     try await api.delete(.nodes, name: "c")
-    #expect(try await given("a", "b", "d", "heir").sorted() == all)
+    #expect(try await given("b") == ["\(ofC[0]),\(ofB[1])"])
     work.cancel()
     await work.value
     await server.stop()
