@@ -38,7 +38,7 @@ package final class ClusterSimulation {
   }
 
   enum Limits {
-    /// The time allowed to converge after the last fault. A Job's back-off can be six minutes, and a clock may have
+    /// The time allowed to converge after the last fault. A Job's back-off can be ten minutes, and a clock may have
     /// been three minutes ahead.
     static let convergence: Duration = .seconds(900)
     /// How long a cluster must go without writes, other than heartbeats, to count as converged.
@@ -115,6 +115,7 @@ package final class ClusterSimulation {
     cluster.observers += [
       DecisionChecker(state: state, story: story).check, OwnerChecker(state: state, story: story).check,
       CountChecker(cluster).check, requests.check, data.check, uniqueness.check(_:), devices.check, reasons.check(_:),
+      ZoneChecker(cluster).check,
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
     cluster.storage.onRelease = data.checkWriters
@@ -125,6 +126,7 @@ package final class ClusterSimulation {
         data.checkWriters()
         devices.checkRunningPods()
         RestartRules.check(started: $0, state, story)
+        HarmfulDaemon.harm(node, ifStarted: $0, story)
       }
     }
     for watches in [WatchChecker(.pods, cluster), WatchChecker(Manifest.widgets, cluster)] {

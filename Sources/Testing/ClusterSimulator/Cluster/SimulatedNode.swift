@@ -15,6 +15,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
 
   let machine: SimulatedMachine
   let runtime: SimulatedRuntime
+  let zone: String = pick("a", "a", "b")
   /// What the proxy has put into the kernel.
   private(set) var rules: RuleSet = RuleSet()
   /// The handles of the CSI volumes that are staged, or half unstaged.
@@ -44,6 +45,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
   private func client() throws -> APIClient { try cluster.client(as: "system:node:\(machine.name)") }
 
   func runKubelet() async throws {
+    settings.registration = try NodeRegistration(labels: ["\(ZoneChecker.label)=\(zone)"], taints: [], maxPods: nil)
     settings.eviction = try EvictionPolicy(hard: "memory.available<100Mi")
     settings.eviction.transitionPeriod = .seconds(20)
     let agent = Agent(settings, client: try client(), runtime: runtime, logger: cluster.story.log)

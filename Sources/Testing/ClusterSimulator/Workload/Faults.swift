@@ -7,12 +7,13 @@ final class Faults {
     case crash, crashAtWrite, pause, pauseAtWrite, lostMessages, lateMessages, lostAnswers, lateWrites
     case laggingCache, lagAtWrite, laggingServer, expiredWatches, partition, isolatedNode, nodesCutOff
     case clockJump, powerLoss, blackout, containerCrash, otherMounts, failingUnstage
-    case sickNode, memoryPressure, hungContainer
+    case sickNode, memoryPressure, hungContainer, lostZone
   }
 
   /// These leave the control plane's caches fresh, so that its decisions can be judged exactly.
   static let nodeKinds: [Kind] = [
     .isolatedNode, .containerCrash, .otherMounts, .failingUnstage, .sickNode, .memoryPressure, .hungContainer,
+    .lostZone,
   ]
   /// How long after the other faults a node may still be sick.
   private static let sickness: Duration = .seconds(300)
@@ -100,6 +101,9 @@ final class Faults {
     case .isolatedNode, .nodesCutOff:
       note("\(kind == .isolatedNode ? node.machine.name : "every node") is cut off")
       for machine in kind == .isolatedNode ? [node.machine] : workers { isolate(machine, until: until) }
+    case .lostZone:
+      note("zone \(node.zone) is cut off")
+      for other in cluster.nodes where other.zone == node.zone { isolate(other.machine, until: until) }
     case .clockJump:
       let error: Duration = world.duration(.seconds(1) ... .seconds(200)) * pick(1, -1)
       note("the clock of \(victim.machine.name) is off by \(error.components.seconds) s")

@@ -10,6 +10,7 @@ extension User {
       oneIn(5) ? ["type": "Recreate"] : ["rollingUpdate": ["maxSurge": surge, "maxUnavailable": unavailable]]
     let fields: Value = [
       "replicas": 3, "strategy": strategy, "minReadySeconds": pick(0, 0, 8), "revisionHistoryLimit": pick(0, 1, 10),
+      "progressDeadlineSeconds": pick(15, 600),
     ]
     try await manage(.deployments, Manifest.workload("web", fields), or: ["paused": Value(oneIn(3))])
   }
@@ -60,6 +61,7 @@ extension User {
   }
 
   func useCronJob() async throws {
+    if oneIn(4) { return try await editSchedule() }
     var template: Value = Self.job("cron", completions: 1)
     template["metadata"].remove("name")
     template["spec"].remove("ttlSecondsAfterFinished")

@@ -44,6 +44,29 @@ struct JobRules: WorkloadRules {
     return exceedsLimits(spec, ends) || past.mayHavePassed(spec["activeDeadlineSeconds"], since: birth)
   }
 
+  /// Whether the wait after the latest failures is over, even if their pods are gone: 10 s, doubled with each in a row.
+  private func hasBackedOff(before pod: PodView, _ spec: Value) -> Bool {
+    guard past.isExact else { return true }
+    let isPerIndex: Bool = spec.has("backoffLimitPerIndex")
+    let ends: [Write] = ends.filter { !isPerIndex || index($0.object) == index(pod) }
+    // A success hides the failures of about the same time.
+    let margin: Duration = .seconds(3)
+    let reset: Duration = ends.last { $0.object.status["phase"] == "Succeeded" }.map { $0.time + margin } ?? .zero
+    let failed: [Write] = ends.filter {
+      $0.time > reset && $0.object.isTracked
+        && ($0.object.status["phase"] == "Failed" || spec["podReplacementPolicy"] != "Failed")
+    }
+    let known: [Write] = failed.filter { $0.time < past.start }
+    guard let last: Write = known.last else { return true }
+    let doublings: Int = isPerIndex ? 0 : min(6, Set(known.map(\.object.uid)).count - 1)
+    let latest: Set<String> = Set(ends.filter { $0.time > last.time - margin }.map(\.object.uid))
+    return ends.map(\.object).contains { ended in
+      let exit: Value = ended.status["containerStatuses"][0]["state"]["terminated"]["finishedAt"]
+      let time: Value = exit.isNull ? ended.object["metadata"]["creationTimestamp"] : exit
+      return latest.contains(ended.uid) && past.mayHavePassed(Value(min(600, 10 << doublings)), since: time)
+    }
+  }
+
   func allowsCreation(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
     // The pod exits that the controller must have seen, and that no policy ignores.
     let known: [Write] = ends.filter {
@@ -52,7 +75,7 @@ struct JobRules: WorkloadRules {
     }
     let standing: [PodView] = unreplaceable(pods, spec)
     let completions: Int = spec["completions"].int ?? 0
-    guard spec["suspend"] != true, !exceedsLimits(spec, known),
+    guard spec["suspend"] != true, !exceedsLimits(spec, known), hasBackedOff(before: pod, spec),
       standing.count < min(spec["parallelism"].int ?? 0, completions - successes(known).count),
       past.versions(of: job).contains(where: { $0.endTime == nil })
     else { return false }
@@ -62,10 +85,10 @@ struct JobRules: WorkloadRules {
       && failures(known, of: number) <= spec["backoffLimitPerIndex"].int ?? .max
   }
 
-  /// A finished pod stays, for its logs.
+  /// A finished pod stays, for its logs. A terminating pod is no reason to delete a running one.
   func allowsDeletion(of pod: PodView, _ spec: Value, _ pods: [PodView]) -> Bool {
     guard pod.isActive else { return false }
-    let standing: [PodView] = unreplaceable(pods, spec)
+    let standing: [PodView] = pods.filter(\.isActive)
     let done: Set<String> = successes(ends)
     if let number: String = index(pod),
       done.contains(number) || standing.count(where: { index($0) == number }) > 1
@@ -109,9 +132,18 @@ struct CronJobRules {
     }
   }
 
+  /// Whether the Job's time had passed before the schedule that has this time was written.
+  private func precedesEdit(_ time: Value) -> Bool {
+    past.state.history(of: job.controllerUID ?? "").contains { write in
+      !write.isCreation && !write.isRemoval && write.old["spec"]["schedule"] != write.new["spec"]["schedule"]
+        && Past(state: past.state, story: past.story, write: write).mayHavePassed(2, since: time)
+    }
+  }
+
   /// A Job is never created early, past its deadline or while suspended, and runs beside another only with `Allow`.
   var allowsCreation: Bool {
     let time: Value = job.annotations["batch.kubernetes.io/cronjob-scheduled-timestamp"]
+    if past.isExact, precedesEdit(time) { return false }
     return ever { spec, jobs in
       let deadline: Value = spec["startingDeadlineSeconds"].int.map { Value($0 + 2) } ?? .null
       return spec["suspend"] != true && past.mayHavePassed(0, since: time)
