@@ -12,6 +12,7 @@ import Testing
 ///   `run ready=0` leaves pods as they are; `run rounds=2` stops after so many rounds.
 /// - `ready N`, `fail N`, `wait SECONDS` act on pods and clock.
 /// - `status` prints counts, conditions and what `kubectl rollout status` says; `history` the revisions.
+/// - `given ...` is one decision in a world of its own (see `RolloutSnapshot`).
 @Suite("Rollouts")
 struct RolloutTranscripts {
   @Test(arguments: GoldenRunner().files)
@@ -51,6 +52,7 @@ struct RolloutTranscripts {
         "unavailableReplicas",
       ].compactMap { name in status[name].integer.map { "\(name)=\($0)" } }
       return (counts.joined(separator: " ") + "\n" + world.conditions + "\n" + world.rolloutStatus)
+    case "given": return RolloutSnapshot.decide(command)
     case "history": return world.history
     default: throw GoldenError(message: "unknown command \(command.name)")
     }

@@ -91,6 +91,9 @@ struct RolloutWorld {
     check("")
   }
 
+  /// Replaces the objects, to reach a state that races or edits of a user produce.
+  mutating func restore(deployment: Value, sets: [String: Value]) { (self.deployment, self.sets) = (deployment, sets) }
+
   mutating func wait(_ seconds: Int64) { clock += seconds }
 
   // MARK: The nodes

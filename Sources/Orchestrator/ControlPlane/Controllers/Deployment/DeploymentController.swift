@@ -42,6 +42,15 @@ struct DeploymentController: Sendable {
     let sets = context.informer(.replicaSets).list(
       index: ControllerContext.byController, deployment.uid
     ).map(ReplicaSetView.init)
+    if let rollback = AnnotatedRollback(deployment, sets) {
+      guard try await areCurrent(sets, of: deployment, context) else {
+        return queue.add(key, after: Expectations.patience)
+      }
+      try await context.client.update(.deployments, rollback.deployment)
+      let event: JobPlan.Event = rollback.event
+      return context.events.record(
+        object, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
+    }
     let runningOldPods =
       deployment.isRecreate
       && Rollout(deployment, sets).old.contains { set in
@@ -53,12 +62,11 @@ struct DeploymentController: Sendable {
     if !plan.steps.isEmpty, try await !areCurrent(sets, of: deployment, context) {
       return queue.add(key, after: Expectations.patience)
     }
-    var isCollision = false
     // Every write names the version that it was decided on: what has changed since is decided again.
     var versions = Dictionary(
       sets.map { ($0.name, $0.resourceVersion) }, uniquingKeysWith: { first, _ in first })
     for step in plan.steps {
-      if try await !carryOut(step, deployment, sets, &versions, context) { isCollision = true }
+      guard try await carryOut(step, deployment, sets, &versions, context) else { return }
     }
     var current = object
     if let revision = plan.revision {
@@ -66,9 +74,10 @@ struct DeploymentController: Sendable {
       current["metadata"]["annotations"][DeploymentPlan.revisionKey] = Value(revision)
     }
     var status = plan.status
-    if isCollision {
-      let count = deployment.object["status"]["collisionCount"].integer ?? 0
-      status["collisionCount"] = Value(count + 1)
+    if context.client.servedVersion.has(.deploymentReplicaSetTerminatingReplicas),
+      !sets.contains(where: { $0.object["status"].has("observedGeneration") })
+    {
+      status["terminatingReplicas"] = 0
     }
     if plan.revision != nil || status != object["status"] {
       current["status"] = status
@@ -101,7 +110,7 @@ struct DeploymentController: Sendable {
     guard !deployment.isBeingDeleted else { return false }
     let strangers = context.informer(.replicaSets).list(
       index: ControllerContext.byController, deployment.uid
-    ).map(ReplicaSetView.init).filter { !$0.isBeingDeleted && !deployment.selector.matches($0.labels) }
+    ).map(ReplicaSetView.init).filter { !deployment.selector.matches($0.labels) }
     for stranger in strangers {
       try await Adoption.release(stranger.object, .replicaSets, from: deployment.uid, context)
     }
@@ -109,34 +118,54 @@ struct DeploymentController: Sendable {
       .replicaSets, in: deployment.namespace, matching: deployment.selector
     )
     .map(ReplicaSetView.init).filter { !$0.isBeingDeleted }
-    guard !orphans.isEmpty,
-      try await Adoption.isPossible(by: deployment.object, .deployments, context)
-    else { return !strangers.isEmpty }
+    if orphans.isEmpty { return !strangers.isEmpty }
+    guard try await Adoption.isPossible(by: deployment.object, .deployments, context) else { return true }
     for orphan in orphans {
       try await Adoption.adopt(orphan.object, .replicaSets, by: deployment.object, context)
     }
     return true
   }
 
-  /// - Returns: false if the new ReplicaSet's name is taken by a stranger, so that another must be made up.
+  /// Creates the new ReplicaSet, or reports in the Deployment's status why that failed.
+  ///
+  /// - Returns: whether the ReplicaSet exists.
+  private static func create(_ set: Value, for deployment: DeploymentView, _ context: ControllerContext) async throws
+    -> Bool
+  {
+    let name: String = AnyObjectView(set).name
+    var reported: Value = deployment.object
+    do {
+      try await context.client.create(.replicaSets, namespace: deployment.namespace, set)
+      let count: Int64 = set["spec"]["replicas"].integer ?? 0
+      if count > 0 { note(deployment, "up", name, from: 0, to: count, context) }
+      return true
+    } catch let error as StatusError where error.reason == .alreadyExists {
+      let existing: ReplicaSetView = ReplicaSetView(
+        try await context.client.get(.replicaSets, namespace: deployment.namespace, name: name))
+      // The cache may merely lag. Any other owner or template calls for another name.
+      if existing.controllerUID == deployment.uid, Rollout(deployment, [existing]).new != nil { return true }
+      reported["status"]["collisionCount"] = Value((reported["status"]["collisionCount"].integer ?? 0) + 1)
+      try await context.client.update(.deployments, reported, subresource: "status")
+      return false
+    } catch let error as StatusError where !error.isTerminating {
+      let message: String = "Failed to create new replica set \"\(name)\": \(error.message)"
+      context.events.record(deployment.object, .warning, reason: "ReplicaSetCreateError", message: message)
+      reported["status"] = Rollout(deployment, []).status(afterRefusal: message, now: .now)
+      if reported != deployment.object {
+        try await context.client.update(.deployments, reported, subresource: "status")
+      }
+      throw error
+    }
+  }
+
+  /// - Returns: false if the new ReplicaSet's name is taken, so that the rest of the plan is void.
   private static func carryOut(
     _ step: DeploymentPlan.Step, _ deployment: DeploymentView, _ sets: [ReplicaSetView],
     _ versions: inout [String: String], _ context: ControllerContext
   ) async throws -> Bool {
     let namespace = deployment.namespace
     switch step {
-    case .create(let set):
-      do {
-        try await context.client.create(.replicaSets, namespace: namespace, set)
-      } catch let error as StatusError where error.reason == .alreadyExists {
-        let name = AnyObjectView(set).name
-        let existing = try await context.client.get(.replicaSets, namespace: namespace, name: name)
-        // Ours, and the cache is behind: the next event tells. One whose template was changed is a stranger, too.
-        return AnyObjectView(existing).controller?.uid == deployment.uid
-          && Rollout.comparable(existing["spec"]["template"]) == Rollout.comparable(deployment.template)
-      }
-      let count = set["spec"]["replicas"].integer ?? 0
-      if count > 0 { note(deployment, "up", AnyObjectView(set).name, from: 0, to: count, context) }
+    case .create(let set): return try await create(set, for: deployment, context)
     case .scale(let name, let replicas, let desired, let maximum):
       let before = sets.first { $0.name == name }?.replicas ?? 0
       let scaled = try await context.client.patch(

@@ -55,7 +55,7 @@ public struct DeploymentPlan: Sendable, Equatable {
   /// (`kubernetes.io/change-cause`, which `kubectl rollout history` shows, is one).
   static let ownAnnotations: Set<String> = [
     "kubectl.kubernetes.io/last-applied-configuration", revisionKey, historyKey, desiredKey,
-    maximumKey,
+    maximumKey, AnnotatedRollback.key,
   ]
 }
 
@@ -73,24 +73,26 @@ extension DeploymentPlan {
     let rollout = Rollout(deployment, replicaSets)
     var plan = DeploymentPlan(status: .null)
     if !deployment.isBeingDeleted {
-      if rollout.isScalingEvent {
+      if deployment.isPaused || rollout.isScalingEvent {
         plan.steps = rollout.scaleAll()
-      } else if deployment.isPaused {
-        plan.steps = rollout.resize()
-        if plan.steps.isEmpty { plan.steps = rollout.cleanUp() }
+      } else if deployment.isRecreate {
+        plan.steps = rollout.recreate(runningOldPods: runningOldPods)
       } else {
-        plan.revision = rollout.revisionToSet
-        if deployment.isRecreate {
-          plan.steps = rollout.recreate(runningOldPods: runningOldPods)
-        } else {
-          plan.steps = rollout.roll()
-        }
-        // Until it is over, the history stays: one may want to go back.
-        if plan.steps.isEmpty, rollout.isComplete { plan.steps = rollout.cleanUp() }
+        plan.steps = rollout.roll()
       }
+      // The history stays during a rollout, which the user may want to undo.
+      if plan.steps.isEmpty, deployment.isPaused || rollout.isComplete { plan.steps = rollout.cleanUp() }
     }
-    (plan.status, plan.checkAgainAfter) = rollout.status(steps: plan.steps, now: now)
+    plan.steps = rollout.alignStep + plan.steps
+    if rollout.new != nil || plan.createdName != nil { plan.revision = rollout.revisionToSet }
+    (plan.status, plan.checkAgainAfter) = rollout.status(creating: plan.createdName, now: now)
     return plan
+  }
+
+  /// The name of the ReplicaSet that this plan creates.
+  var createdName: String? {
+    for case .create(let set) in steps { return AnyObjectView(set).name }
+    return nil
   }
 }
 
@@ -137,7 +139,7 @@ struct Rollout {
 
   // MARK: Revisions
 
-  private static func revision(_ object: Value) -> Int64 {
+  static func revision(_ object: Value) -> Int64 {
     let noted = object["metadata"]["annotations"][DeploymentPlan.revisionKey].string
     // Annotations are anybody's text, and one is added to this.
     return min(max(noted.flatMap { Int64($0) } ?? 0, 0), .max - 1)
@@ -155,9 +157,16 @@ struct Rollout {
     return deployment.annotations[DeploymentPlan.revisionKey].string == wanted ? nil : wanted
   }
 
+  /// Whether the new ReplicaSet was created and the status write that reports it was lost.
+  var hasUnreportedCreation: Bool {
+    guard let new, !new.annotations.has(DeploymentPlan.historyKey) else { return false }
+    let own: Int64 = Rollout.revision(new.object)
+    return own == newRevision && own == Rollout.revision(deployment.object) + 1 && !old.isEmpty
+  }
+
   /// Brings the new ReplicaSet in line with what doesn't make a new one: annotations, its revision (where a
   /// rollback has made an old one new again) and `minReadySeconds`.
-  private var alignStep: [DeploymentPlan.Step] {
+  var alignStep: [DeploymentPlan.Step] {
     guard let new else { return [] }
     let wanted = copiedAnnotations.members.filter { new.annotations[$0.key] != $0.value }
     let minReady = new.minReadySeconds == deployment.minReadySeconds
@@ -202,81 +211,19 @@ struct Rollout {
 
   // MARK: Steps
 
-  private func scale(_ set: ReplicaSetView, to count: Int64) -> DeploymentPlan.Step {
+  func scale(_ set: ReplicaSetView, to count: Int64) -> DeploymentPlan.Step {
     .scale(name: set.name, replicas: count, desired: replicas, maximum: maximum)
-  }
-
-  /// Whether `replicas` was changed since the ReplicaSets were last scaled.
-  var isScalingEvent: Bool {
-    all.contains { set in
-      guard set.replicas > 0,
-        let desired = set.annotations[DeploymentPlan.desiredKey].string.flatMap({ Int64($0) })
-      else { return false }
-      return desired != replicas
-    }
-  }
-
-  /// Gives a paused Deployment its number of pods where one ReplicaSet has them all. One that had none has no
-  /// ReplicaSet either that would tell of a scaling event.
-  func resize() -> [DeploymentPlan.Step] {
-    let active = all.filter { $0.replicas > 0 }
-    guard active.count <= 1, let only = active.first ?? new ?? all.last, only.replicas != replicas else { return [] }
-    return [scale(only, to: replicas)]
-  }
-
-  /// Spreads a changed number of replicas over the ReplicaSets, in proportion to their sizes.
-  func scaleAll() -> [DeploymentPlan.Step] {
-    let active = all.filter { $0.replicas > 0 }
-    if active.count <= 1 {
-      guard let only = active.first ?? new ?? all.last else { return [] }
-      return [scale(only, to: replicas)]
-    }
-    if let new, new.replicas == replicas,
-      (new.object["status"]["availableReplicas"].integer ?? 0) == replicas
-    {
-      return old.filter { $0.replicas > 0 }.map { scale($0, to: 0) }
-    }
-    // The strategy was changed in the middle of a rolling update.
-    guard !deployment.isRecreate else { return recreate(runningOldPods: true) }
-    let allowed = replicas > 0 ? maximum : 0
-    var left = allowed - totalReplicas
-    // The largest first; of equals, growth serves the newer and shrinking the older first.
-    let ordered = active.enumerated().sorted {
-      let (first, second) = ($0.element.replicas, $1.element.replicas)
-      if first != second { return first > second }
-      return left > 0 ? $0.offset > $1.offset : $0.offset < $1.offset
-    }.map(\.element)
-    var sizes: [(set: ReplicaSetView, size: Int64)] = ordered.map { set in
-      guard left != 0 else { return (set, set.replicas) }
-      var change = share(of: set, allowed: allowed) - set.replicas
-      change = left > 0 ? min(max(change, 0), left) : max(min(change, 0), left)
-      left -= change
-      return (set, set.replicas + change)
-    }
-    if left != 0 { sizes[0].size = max(0, sizes[0].size + left) }
-    return sizes.map { scale($0.set, to: $0.size) }
-  }
-
-  /// A ReplicaSet's part of `allowed` pods, as large as its part was of the maximum before, rounded.
-  private func share(of set: ReplicaSetView, allowed: Int64) -> Int64 {
-    let noted = set.annotations[DeploymentPlan.maximumKey].string.flatMap { Int64($0) }
-    // Annotations are anybody's text.
-    let before = min(noted ?? totalReplicas, 2 * Int64(Int32.max))
-    guard before > 0 else { return set.replicas }
-    let (product, overflow) = set.replicas.multipliedReportingOverflow(by: 2 * allowed)
-    let (sum, sumOverflow) = product.addingReportingOverflow(before)
-    return overflow || sumOverflow ? set.replicas : sum / (2 * before)
   }
 
   /// One step of a rolling update.
   func roll() -> [DeploymentPlan.Step] {
     guard let new else { return [.create(newReplicaSet(replicas: roomForNew(current: 0)))] }
-    if new.replicas > replicas { return alignStep + [scale(new, to: replicas)] }
+    if new.replicas > replicas { return [scale(new, to: replicas)] }
     if new.replicas < replicas {
       let size = roomForNew(current: new.replicas)
-      if size > new.replicas { return alignStep + [scale(new, to: size)] }
+      if size > new.replicas { return [scale(new, to: size)] }
     }
-    return alignStep + scaleDownOld(new)
+    return scaleDownOld(new)
   }
 
   /// The size that the new ReplicaSet may have now.
@@ -317,28 +264,29 @@ struct Rollout {
   func recreate(runningOldPods: Bool) -> [DeploymentPlan.Step] {
     let active = old.filter { $0.replicas > 0 }
     if !active.isEmpty { return active.map { scale($0, to: 0) } }
-    if runningOldPods { return [] }
+    // The cache of pods may lag behind the ReplicaSets' statuses.
+    if runningOldPods || Rollout.sum(old, "replicas") > 0 { return [] }
     guard let new else { return [.create(newReplicaSet(replicas: replicas))] }
-    return alignStep + (new.replicas == replicas ? [] : [scale(new, to: replicas)])
+    return new.replicas == replicas ? [] : [scale(new, to: replicas)]
   }
 
-  /// Deletes old, empty ReplicaSets beyond the history's limit, the oldest first.
+  /// Deletes the oldest ReplicaSets beyond the history's limit. A ReplicaSet with pods counts, but stays.
   func cleanUp() -> [DeploymentPlan.Step] {
-    let empty = old.filter {
+    let history: [ReplicaSetView] = old.filter { !$0.isBeingDeleted }
+      .sorted { Rollout.revision($0.object) < Rollout.revision($1.object) }
+    return history.dropLast(Int(max(deployment.revisionHistoryLimit, 0))).filter {
       $0.replicas == 0 && ($0.object["status"]["replicas"].integer ?? 0) == 0
         && ($0.object["status"]["observedGeneration"].integer ?? 0) >= $0.generation
-        && !$0.isBeingDeleted
-    }
-    let surplus = Int64(empty.count) - deployment.revisionHistoryLimit
-    guard surplus > 0 else { return [] }
-    return empty.sorted { Rollout.revision($0.object) < Rollout.revision($1.object) }
-      .prefix(Int(surplus)).map { .delete(name: $0.name, uid: $0.uid) }
+    }.map { .delete(name: $0.name, uid: $0.uid) }
   }
 
   // MARK: The new ReplicaSet
 
   private func newReplicaSet(replicas count: Int64) -> Value {
     let hash = templateHash
+    var prefix: Substring = deployment.name.prefix(Names.subdomainLength - hash.count - 1)
+    // A name can't have a dash after a dot.
+    if prefix.last == "." { prefix.removeLast() }
     var template = deployment.template
     template["metadata"]["labels"][DeploymentPlan.hashLabel] = Value(hash)
     var selector = deployment.object["spec"]["selector"]
@@ -353,7 +301,7 @@ struct Rollout {
     return [
       "apiVersion": "apps/v1", "kind": "ReplicaSet",
       "metadata": [
-        "name": Value("\(deployment.name)-\(hash)"), "namespace": Value(deployment.namespace),
+        "name": Value("\(prefix)-\(hash)"), "namespace": Value(deployment.namespace),
         "labels": template["metadata"]["labels"], "annotations": annotations,
         "ownerReferences": [OwnerReference(controller: deployment.object).value],
       ],

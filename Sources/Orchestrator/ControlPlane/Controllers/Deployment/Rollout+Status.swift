@@ -1,7 +1,7 @@
 import KubeAPI
 
 extension Rollout {
-  private static func sum(_ sets: [ReplicaSetView], _ field: String) -> Int64 {
+  static func sum(_ sets: [ReplicaSetView], _ field: String) -> Int64 {
     sets.reduce(0) { $0 + ($1.object["status"][field].integer ?? 0) }
   }
 
@@ -12,9 +12,9 @@ extension Rollout {
   }
 
   /// The status to write, and after how many seconds the progress deadline will have passed.
-  func status(
-    steps: [DeploymentPlan.Step], now: Timestamp
-  ) -> (status: Value, checkAgainAfter: Int64?) {
+  ///
+  /// - Parameter created: the name of the ReplicaSet that this step creates.
+  func status(creating created: String?, now: Timestamp) -> (status: Value, checkAgainAfter: Int64?) {
     let before = deployment.object["status"]
     let total = Rollout.sum(all, "replicas")
     let updated = new.map { Rollout.sum([$0], "replicas") } ?? 0
@@ -37,114 +37,126 @@ extension Rollout {
     if let collisions = before["collisionCount"].integer {
       object["status"]["collisionCount"] = Value(collisions)
     }
-    object["status"]["conditions"] = before["conditions"].isNull ? [] : before["conditions"]
-
+    var conditions: DeploymentConditions = DeploymentConditions(deployment, now: now)
+    if hasDeadline, !deployment.isBeingDeleted { notePhase(creating: created, in: &conditions) }
     // Recreate tolerates none that is missing, though it makes all go.
     let tolerated = deployment.isRecreate ? 0 : deployment.maxUnavailable
-    let isEnough = available >= replicas - tolerated
-    setCondition(
-      &object, "Available", isEnough ? "True" : "False",
-      isEnough ? "MinimumReplicasAvailable" : "MinimumReplicasUnavailable",
-      isEnough
-        ? "Deployment has minimum availability."
-        : "Deployment does not have minimum availability.", hasProgressed: false, now)
-    let deadline = progress(
-      &object, steps: steps, before: before,
-      counts: (total: total, updated: updated, ready: ready, available: available), now: now)
-    if !deployment.isPaused { noteFailure(&object) }
-    return (object["status"], deadline)
-  }
-
-  /// Says what a ReplicaSet says that can't make its pods: the new one first, then any.
-  private func noteFailure(_ object: inout Value) {
-    let type = "ReplicaFailure"
-    let failure = new?.condition(type) ?? all.lazy.compactMap { $0.condition(type) }.first
-    var conditions = object["status"]["conditions"].elements.filter { $0["type"].string != type }
-    if var failure {
-      failure["lastUpdateTime"] = failure["lastTransitionTime"]
-      conditions.append(failure)
+    if available >= replicas - tolerated {
+      conditions.set("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
+    } else {
+      conditions.set(
+        "Available", "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
     }
-    object["status"]["conditions"] = .array(conditions)
-  }
-
-  /// Sets the Progressing condition, which `kubectl rollout status` reads.
-  private func progress(
-    _ object: inout Value, steps: [DeploymentPlan.Step], before: Value,
-    counts: (total: Int64, updated: Int64, ready: Int64, available: Int64), now: Timestamp
-  ) -> Int64? {
-    let condition = deployment.condition("Progressing")
-    let reason = condition?["reason"].string
-    guard deployment.progressDeadlineSeconds < Int64(Int32.max) else {
-      // No deadline: no judgement on progress.
-      let others = object["status"]["conditions"].elements.filter { $0["type"] != "Progressing" }
-      object["status"]["conditions"] = .array(others)
-      return nil
-    }
-    if deployment.isPaused {
-      // A pause doesn't excuse a rollout that was stuck before.
-      if reason != "ProgressDeadlineExceeded" {
-        setCondition(
-          &object, "Progressing", "Unknown", "DeploymentPaused", "Deployment is paused",
-          hasProgressed: false, now)
+    var secondsLeft: Int64?
+    if !deployment.isBeingDeleted, !deployment.isPaused, !isScalingEvent {
+      if !hasDeadline {
+        conditions.remove("Progressing")
+      } else if created != nil {
+        secondsLeft = deployment.progressDeadlineSeconds
+      } else {
+        secondsLeft = judgeProgress(to: object["status"], in: &conditions)
       }
+      let type: String = "ReplicaFailure"
+      conditions.mirror(type, from: new?.condition(type) ?? all.lazy.compactMap { $0.condition(type) }.first)
+    }
+    object["status"]["conditions"] = .array(conditions.all)
+    return (object["status"], secondsLeft)
+  }
+
+  /// The status after the API server has refused the new ReplicaSet. The generation stays unobserved, so that no client
+  /// takes the old pods for a finished rollout.
+  func status(afterRefusal message: String, now: Timestamp) -> Value {
+    var status: Value = deployment.object["status"]
+    guard hasDeadline else { return status }
+    var conditions: DeploymentConditions = DeploymentConditions(deployment, now: now)
+    conditions.set("Progressing", "False", "ReplicaSetCreateError", message)
+    status["conditions"] = .array(conditions.all)
+    return status
+  }
+
+  private var hasDeadline: Bool { deployment.progressDeadlineSeconds < Int64(Int32.max) }
+
+  /// Reports that a rollout begins, pauses or resumes. The deadline counts from then.
+  private func notePhase(creating created: String?, in conditions: inout DeploymentConditions) {
+    let reason: String? = conditions["Progressing"]["reason"].string
+    if let created {
+      conditions.renewProgress("NewReplicaSetCreated", "Created new replica set \"\(created)\"")
+    } else if deployment.isPaused {
+      // A pause doesn't excuse a rollout that was stuck before.
+      if reason == "ProgressDeadlineExceeded" { return }
+      conditions.set("Progressing", "Unknown", "DeploymentPaused", "Deployment is paused")
+    } else if reason == "DeploymentPaused" {
+      conditions.set("Progressing", "Unknown", "DeploymentResumed", "Deployment is resumed")
+    } else if let new, reason == nil || hasUnreportedCreation {
+      conditions.set("Progressing", "True", "FoundNewReplicaSet", "Found new replica set \"\(new.name)\"")
+    }
+  }
+
+  /// Gives the verdict that `kubectl rollout status` reads.
+  ///
+  /// - Returns: the seconds until the deadline, if one is running.
+  private func judgeProgress(to status: Value, in conditions: inout DeploymentConditions) -> Int64? {
+    func gain(_ field: String) -> Int64 {
+      (status[field].integer ?? 0) - (deployment.object["status"][field].integer ?? 0)
+    }
+    let condition: Value = conditions["Progressing"]
+    let wasComplete: Bool = condition["reason"] == "NewReplicaSetAvailable"
+    // Without old pods, scaling and failing pods don't reopen a finished rollout.
+    if wasComplete, status["replicas"] == status["updatedReplicas"] { return nil }
+    let subject: String = new.map { "ReplicaSet \"\($0.name)\"" } ?? "Deployment \"\(deployment.name)\""
+    if isComplete {
+      conditions.set("Progressing", "True", "NewReplicaSetAvailable", "\(subject) has successfully progressed.")
       return nil
     }
-    for case .create(let set) in steps {
-      setCondition(
-        &object, "Progressing", "True", "NewReplicaSetCreated",
-        "Created new replica set \"\(AnyObjectView(set).name)\"", hasProgressed: true, now)
+    let oldPodsGone: Int64 = gain("updatedReplicas") - gain("replicas")
+    if max(oldPodsGone, gain("updatedReplicas"), gain("readyReplicas"), gain("availableReplicas")) > 0 {
+      conditions.renewProgress("ReplicaSetUpdated", "\(subject) is progressing.")
       return deployment.progressDeadlineSeconds
     }
-    guard let new else { return nil }
-    // A rollout that is over stays over, whatever becomes of its pods.
-    if reason == "NewReplicaSetAvailable", counts.total == counts.updated, counts.total > 0 {
-      return nil
-    }
-    if isComplete {
-      setCondition(
-        &object, "Progressing", "True", "NewReplicaSetAvailable",
-        "ReplicaSet \"\(new.name)\" has successfully progressed.", hasProgressed: false, now)
-      return nil
-    }
-    func past(_ field: String) -> Int64 { before[field].integer ?? 0 }
-    let hasProgressed =
-      counts.updated > past("updatedReplicas")
-      || counts.total - counts.updated < past("replicas") - past("updatedReplicas")
-      || counts.ready > past("readyReplicas") || counts.available > past("availableReplicas")
-    // The condition speaks of one ReplicaSet, or of none (a pause): another one's time begins anew.
-    let isBeginning =
-      reason == "NewReplicaSetAvailable"
-      || condition?["message"].string?.contains("\"\(new.name)\"") != true
-    let since = condition?["lastUpdateTime"].timestamp ?? now
-    let waited = isBeginning || hasProgressed ? 0 : now.since(since).components.seconds
-    if !hasProgressed, !isBeginning,
-      reason == "ProgressDeadlineExceeded" || waited >= deployment.progressDeadlineSeconds
-    {
-      setCondition(
-        &object, "Progressing", "False", "ProgressDeadlineExceeded",
-        "ReplicaSet \"\(new.name)\" has timed out progressing.", hasProgressed: false, now)
-      return nil
-    }
-    // Waiting is nothing new to say.
-    if !hasProgressed, !isBeginning { return max(1, deployment.progressDeadlineSeconds - waited) }
-    setCondition(
-      &object, "Progressing", "True", "ReplicaSetUpdated",
-      "ReplicaSet \"\(new.name)\" is progressing.", hasProgressed: hasProgressed, now)
-    return deployment.progressDeadlineSeconds
+    if condition.isNull || wasComplete || condition["reason"] == "ProgressDeadlineExceeded" { return nil }
+    let waited: Duration = conditions.now.since(condition["lastUpdateTime"].timestamp ?? .distantPast)
+    let secondsLeft: Int64 = deployment.progressDeadlineSeconds - waited.components.seconds
+    if secondsLeft > 0 { return secondsLeft }
+    conditions.set("Progressing", "False", "ProgressDeadlineExceeded", "\(subject) has timed out progressing.")
+    return nil
+  }
+}
+
+/// A Deployment's conditions in Kubernetes' order: the latest change comes last.
+private struct DeploymentConditions {
+  private(set) var all: [Value]
+  let now: Timestamp
+
+  init(_ deployment: DeploymentView, now: Timestamp) { (all, self.now) = (deployment.conditions, now) }
+
+  subscript(type: String) -> Value { all.first { $0["type"].string == type } ?? .null }
+
+  mutating func remove(_ type: String) { all.removeAll { $0["type"].string == type } }
+
+  /// A new message alone changes nothing: an error that differs each time would cause endless writes.
+  mutating func set(_ type: String, _ status: String, _ reason: String, _ message: String) {
+    if self[type]["status"].string == status, self[type]["reason"].string == reason { return }
+    replace(type, status, reason, message)
   }
 
-  /// Sets a condition; its update time moves when it says something new or the rollout came further.
-  private func setCondition(
-    _ object: inout Value, _ type: String, _ status: String, _ reason: String, _ message: String,
-    hasProgressed: Bool, _ now: Timestamp
-  ) {
-    let before = deployment.condition(type)
-    let isSame =
-      before?["status"].string == status && before?["reason"].string == reason
-      && before?["message"].string == message
-    let updated = isSame && !hasProgressed ? before!["lastUpdateTime"] : Value(now)
-    object.setCondition(
-      type, status: status, reason: reason, message: message, now: now,
-      extra: ["lastUpdateTime": updated])
+  /// Restarts the progress deadline.
+  mutating func renewProgress(_ reason: String, _ message: String) { replace("Progressing", "True", reason, message) }
+
+  /// Copies a ReplicaSet's condition, or removes the copy.
+  mutating func mirror(_ type: String, from source: Value?) {
+    guard var source else { return remove(type) }
+    source["lastUpdateTime"] = source["lastTransitionTime"]
+    if ["status", "reason", "message"].allSatisfy({ (field: String) in self[type][field] == source[field] }) { return }
+    remove(type)
+    all.append(source)
+  }
+
+  private mutating func replace(_ type: String, _ status: String, _ reason: String, _ message: String) {
+    let since: Value = self[type]["status"].string == status ? self[type]["lastTransitionTime"] : Value(now)
+    remove(type)
+    all.append([
+      "type": Value(type), "status": Value(status), "lastUpdateTime": Value(now), "lastTransitionTime": since,
+      "reason": Value(reason), "message": Value(message),
+    ])
   }
 }
