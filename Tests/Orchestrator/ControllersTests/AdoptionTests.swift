@@ -21,18 +21,15 @@ struct AdoptionTests {
     return pod
   }
 
-  @Test("takes orphans of the selector, ended ones only where they are still to be counted")
+  @Test("takes orphans of the selector, ended ones too")
   func orphans() throws {
     let selector = try #require(selector)
     let pods = [
       pod("runs"), pod("other", app: "db"), pod("goes", ending: true),
       pod("ended", phase: "Succeeded"), pod("uncounted", phase: "Succeeded", held: true),
     ]
-    func names(_ finalizer: String?) -> [String] {
-      PodAdoption.orphans(among: pods, selector, holding: finalizer).map { AnyObjectView($0).name }
-    }
-    #expect(names(nil) == ["runs"])
-    #expect(names("counted") == ["runs", "uncounted"])
+    #expect(
+      PodAdoption.orphans(among: pods, selector).map { AnyObjectView($0).name } == ["runs", "ended", "uncounted"])
   }
 
   @Test("lets go of pods that the selector no longer finds")
@@ -40,7 +37,7 @@ struct AdoptionTests {
     let selector = try #require(selector)
     let pods = [pod("own"), pod("other", app: "db"), pod("goes", app: "db", ending: true)]
     #expect(
-      PodAdoption.strangers(among: pods, selector).map { AnyObjectView($0).name } == ["other"])
+      PodAdoption.strangers(among: pods, selector).map { AnyObjectView($0).name } == ["other", "goes"])
   }
 
   @Test("by a StatefulSet is of pods with its names, ended ones too: each name is there once")
@@ -48,7 +45,7 @@ struct AdoptionTests {
     let selector = try #require(selector)
     let pods = [pod("db-0", phase: "Failed"), pod("db-1"), pod("db-debug"), pod("db-2", app: "db")]
     func isMember(_ name: String) -> Bool { StatefulSetPlan.ordinal(of: name, in: "db") != nil }
-    let orphans = PodAdoption.orphans(among: pods, selector, holding: nil, isMember: isMember)
+    let orphans = PodAdoption.orphans(among: pods, selector, isMember: isMember)
     #expect(orphans.map { AnyObjectView($0).name } == ["db-0", "db-1"])
     let strangers = PodAdoption.strangers(among: pods, selector, isMember: isMember)
     #expect(strangers.map { AnyObjectView($0).name } == ["db-debug", "db-2"])

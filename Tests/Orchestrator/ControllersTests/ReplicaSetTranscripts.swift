@@ -7,9 +7,9 @@ import Testing
 
 /// Decisions about one ReplicaSet's pods. The language:
 ///
-/// - `set replicas=3 min-ready=10 ending` is the ReplicaSet, selecting `app=web`.
+/// - `set replicas=3 min-ready=10 ending` is the ReplicaSet, selecting `app=web`; with `bare` it has no owner.
 /// - `pod NAME` adds or replaces a pod: `phase=Pending|Running|Failed` (Running), `ready=SECONDS` ago,
-///   `age=SECONDS`, `restarts=N`, `cost=N`, `node=NAME`, `unbound`, `ending`, `app=LABEL` (web),
+///   `age=SECONDS`, `restarts=N`, `sidecar=RESTARTS`, `cost=N`, `node=NAME`, `unbound`, `ending`, `app=LABEL` (web),
 ///   `owner=none|other` (the set; `other` is another ReplicaSet of the same Deployment).
 /// - `decide` prints the plan; pods are forgotten by `clear`.
 @Suite("ReplicaSets")
@@ -73,6 +73,7 @@ struct ReplicaSetTranscripts {
       ],
     ]
     if command.has("ending") { set["metadata"]["deletionTimestamp"] = Value(now) }
+    if !command.has("bare") { set["metadata"]["ownerReferences"] = [["uid": "deployment", "controller": true]] }
     return set
   }
 
@@ -108,6 +109,10 @@ struct ReplicaSetTranscripts {
     }
     if let restarts = command.integer("restarts") {
       pod["status"]["containerStatuses"] = [["restartCount": Value(restarts)]]
+    }
+    if let restarts = command.integer("sidecar") {
+      pod["spec"]["initContainers"] = [["name": "proxy", "restartPolicy": "Always"]]
+      pod["status"]["initContainerStatuses"] = [["name": "proxy", "restartCount": Value(restarts)]]
     }
     return pod
   }

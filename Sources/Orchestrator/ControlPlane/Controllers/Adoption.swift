@@ -94,11 +94,10 @@ enum PodAdoption {
       try await Adoption.release(pod, .pods, from: owner.uid, holding: finalizer, context)
     }
     let orphans = orphans(
-      among: context.orphans(.pods, in: owner.namespace, matching: selector), selector,
-      holding: finalizer, isMember: isMember)
-    guard !orphans.isEmpty, try await Adoption.isPossible(by: object, type, context) else {
-      return !strangers.isEmpty
-    }
+      among: context.orphans(.pods, in: owner.namespace, matching: selector), selector, isMember: isMember)
+    if orphans.isEmpty { return !strangers.isEmpty }
+    // A deleted owner must not go on to replace the pods that it has just orphaned.
+    guard try await Adoption.isPossible(by: object, type, context) else { return true }
     for pod in orphans {
       try await Adoption.adopt(pod, .pods, by: object, holding: finalizer, context)
     }
@@ -112,20 +111,15 @@ enum PodAdoption {
     pods.filter {
       let pod = AnyObjectView($0)
       let isOurs = selector.matches(pod.labels) && (isMember?(pod.name) ?? true)
-      return !pod.isBeingDeleted && !isOurs
+      return !isOurs
     }
   }
 
-  /// Pods without a controller to be adopted. One that has ended is of use only where it is still to be counted, or has
-  /// a name that another is to get.
-  static func orphans(
-    among pods: [Value], _ selector: LabelSelector, holding finalizer: String?, isMember: ((String) -> Bool)? = nil
-  ) -> [Value] {
+  /// Pods without a controller to be adopted. Ended pods are among them: their owner counts or replaces them.
+  static func orphans(among pods: [Value], _ selector: LabelSelector, isMember: ((String) -> Bool)? = nil) -> [Value] {
     pods.filter {
       let pod = PodView($0)
-      guard !pod.isBeingDeleted, selector.matches(pod.labels) else { return false }
-      if let isMember { return isMember(pod.name) }
-      return !pod.isFinished || finalizer.map(pod.finalizers.contains) ?? false
+      return !pod.isBeingDeleted && selector.matches(pod.labels) && (isMember?(pod.name) ?? true)
     }
   }
 }

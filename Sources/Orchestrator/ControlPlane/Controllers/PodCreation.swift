@@ -51,7 +51,7 @@ enum PodCreation {
     }
   }
 
-  /// Deletes pods, several at a time, and tells of each.
+  /// Deletes pods, several at a time, with an event for each. A pod that a policy protects holds up no other.
   ///
   /// - Parameter pods: those that were judged. A newer pod with one of their names stays.
   static func delete(
@@ -84,12 +84,23 @@ enum PodCreation {
           guard let name else { break }
           expectations.expect(key, deleted: name)
           context.events.record(owner, .normal, reason: "SuccessfulDelete", message: message(name))
-        case .failure(let error): failure = error
+        case .failure(let error):
+          failure = error
+          if !(error is StatusError) || error.leavesOutcomeUnknown { waiting = [] }
+          if isRefusal(error) {
+            context.events.record(owner, .warning, reason: "FailedDelete", message: "Error deleting: \(error)")
+          }
         }
-        if failure == nil, let name = waiting.popFirst() { group.addTask { try await end(name) } }
+        if let name = waiting.popFirst() { group.addTask { try await end(name) } }
       }
       if let failure { throw failure }
     }
+  }
+
+  /// Whether an error concerns the user. A conflict and a terminating namespace resolve themselves.
+  static func isRefusal(_ error: any Error) -> Bool {
+    guard let status = error as? StatusError else { return !(error is CancellationError) }
+    return status.code != 409 && !status.isTerminating
   }
 
   /// Whether the cache shows the pods that were made and deleted last. Ask before the pods are read.

@@ -72,16 +72,11 @@ struct ReplicaSetController: Sendable {
         let pod = ReplicaSetPlan.pod(of: set)
         try await PodCreation.create(
           Array(repeating: pod, count: plan.create), of: object, key, context, expectations)
+        try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
       } catch {
         failure = error
-        // One that is there stays as it is: a status that changed each time would call us at once.
-        conditions.append(
-          set.condition("ReplicaFailure") ?? [
-            "type": "ReplicaFailure", "status": "True", "lastTransitionTime": Value(Timestamp.now),
-            "reason": "FailedCreate", "message": Value("\(error)"),
-          ])
+        if PodCreation.isRefusal(error) { conditions.append(plan.failureCondition(of: set, error, now: .now)) }
       }
-      try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
     }
     if !conditions.isEmpty { plan.status["conditions"] = .array(conditions) }
     if sets.type == .replicaSets, context.client.servedVersion.has(.deploymentReplicaSetTerminatingReplicas) {

@@ -37,7 +37,7 @@ public struct ReplicaSetPlan: Sendable, Equatable {
       if pod.isBeingDeleted {
         if controller == uid, !pod.isFinished, selector.matches(pod.labels) { plan.terminating += 1 }
       } else if !selector.matches(pod.labels) {
-        if controller == uid { plan.release.append(pod.name) }
+        if controller == uid, !pod.isFinished { plan.release.append(pod.name) }
       } else if !pod.isFinished {
         if controller == uid { active.append(pod) }
         if controller == nil { plan.adopt.append(pod.name) }
@@ -54,9 +54,12 @@ public struct ReplicaSetPlan: Sendable, Equatable {
         plan.create = Int(min(difference, Int64(mostPerStep)))
       } else if difference < 0 {
         let count = Int(min(-difference, Int64(mostPerStep)))
-        let neighbours = active + siblings().filter { !$0.isBeingDeleted && !$0.isFinished }
+        // As in Kubernetes, only a ReplicaSet with an owner evens out its nodes.
+        let neighbours: [PodView] =
+          set.controllerUID == nil ? [] : active + siblings().filter { !$0.isBeingDeleted && !$0.isFinished }
         let crowds = Dictionary(grouping: neighbours, by: \.nodeName).mapValues(\.count)
-        plan.delete = active.sorted { spares($0, before: $1, crowds) }.prefix(count).map(\.name)
+        plan.delete = active.map { DeletionRank($0, podsOnNode: crowds[$0.nodeName] ?? 0, now: now) }
+          .sorted().prefix(count).map(\.name)
       }
     }
     let template = LabelSelector(labels: set.template["metadata"]["labels"])
@@ -88,41 +91,13 @@ public struct ReplicaSetPlan: Sendable, Equatable {
     return plan
   }
 
-  private static let costKey = "controller.kubernetes.io/pod-deletion-cost"
-
-  /// Which of two pods is missed less: unbound before bound, pending before running, unready before
-  /// ready, the one that its author calls cheaper, one with more others on its node, the one that became ready
-  /// later, more restarts, the younger. Source: Kubernetes, "ReplicaSet", "Scaling down a ReplicaSet".
-  ///
-  /// - Parameter crowds: how many pods there are on each node, the Deployment's others among them.
-  private static func spares(_ left: PodView, before right: PodView, _ crowds: [String: Int]) -> Bool {
-    func rank(_ pod: PodView) -> (Int, Int, Int) {
-      let phase =
-        switch pod.phase {
-        case .pending: 0
-        case .unknown: 1
-        default: 2
-        }
-      return (pod.nodeName.isEmpty ? 0 : 1, phase, pod.isReady ? 1 : 0)
-    }
-    if rank(left) != rank(right) { return rank(left) < rank(right) }
-    func cost(_ pod: PodView) -> Int32 { pod.annotations[costKey].string.flatMap { Int32($0) } ?? 0 }
-    if cost(left) != cost(right) { return cost(left) < cost(right) }
-    let (crowd, other) = (crowds[left.nodeName] ?? 0, crowds[right.nodeName] ?? 0)
-    if crowd != other { return crowd > other }
-    let since = [left, right].map { $0.condition("Ready")?["lastTransitionTime"].timestamp }
-    if left.isReady, let first = since[0], let second = since[1], first != second {
-      return first > second
-    }
-    func restarts(_ pod: PodView) -> Int64 {
-      pod.object["status"]["containerStatuses"].elements.map { $0["restartCount"].integer ?? 0 }
-        .max() ?? 0
-    }
-    if restarts(left) != restarts(right) { return restarts(left) > restarts(right) }
-    if left.creationTime != right.creationTime {
-      return (left.creationTime ?? .distantPast) > (right.creationTime ?? .distantPast)
-    }
-    return left.name < right.name
+  /// The condition that reports this plan's failure. An existing one stays, since each new status causes another attempt.
+  func failureCondition(of set: ReplicaSetView, _ error: any Error, now: Timestamp) -> Value {
+    set.condition("ReplicaFailure") ?? [
+      "type": "ReplicaFailure", "status": "True", "lastTransitionTime": Value(now),
+      "reason": create > 0 ? "FailedCreate" : "FailedDelete",
+      "message": Value(create > 0 ? "\(error)" : "unable to delete pods: \(error)"),
+    ]
   }
 }
 
@@ -130,9 +105,8 @@ extension ReplicaSetPlan {
   /// A pod of the ReplicaSet's template.
   static func pod(of set: ReplicaSetView) -> Value {
     let template = set.template
-    var metadata: Value = [
-      "generateName": Value("\(set.name)-"), "namespace": Value(set.namespace),
-    ]
+    let prefix: String = set.name.utf8.count < Names.subdomainLength ? "\(set.name)-" : set.name
+    var metadata: Value = ["generateName": Value(prefix), "namespace": Value(set.namespace)]
     for part in ["labels", "annotations", "finalizers"] where !template["metadata"][part].isEmpty {
       metadata[part] = template["metadata"][part]
     }
