@@ -61,11 +61,11 @@ struct AdapterMetric: Sendable {
         "", container: nil, target: .amount(wanted), current: current, pods: pods, metrics: samples,
         tolerance: tolerance, now: now)
       (replicas, title) = (estimate.replicas, "pods metric \(name)")
-      amount = Int64(clamping: estimate.average.nanoUnits / 1_000_000)
+      amount = estimate.average
     } else if isAverage {
       let existing = max(scale["status"]["replicas"].integer ?? 0, 0)
       let isNear = tolerance.allows(Double(amount) / (Double(wanted.milliValue) * Double(existing)))
-      replicas = isNear ? existing : Self.count(Double(amount) / Double(wanted.milliValue))
+      replicas = isNear ? existing : Int64(replicas: Double(amount) / Double(wanted.milliValue))
       let (quotient, remainder) = amount.quotientAndRemainder(dividingBy: max(existing, 1))
       amount = quotient + (remainder > 0 ? 1 : 0)
     } else {
@@ -81,16 +81,14 @@ struct AdapterMetric: Sendable {
   private static func scaled(_ current: Int64, by ratio: Double, _ pods: [PodView], _ tolerance: ScalingTolerance)
     throws(AutoscalerFailure) -> Int64
   {
-    if current == 0 { return count(ratio) }
+    if current == 0 { return Int64(replicas: ratio) }
     if tolerance.allows(ratio) { return current }
     guard !pods.isEmpty else {
       throw AutoscalerFailure(
         "unable to calculate ready pods: no pods returned by selector while calculating replica count")
     }
-    return count(ratio * Double(pods.count { $0.phase == .running && $0.isReady }))
+    return Int64(replicas: ratio * Double(pods.count { $0.phase == .running && $0.isReady }))
   }
-
-  private static func count(_ pods: Double) -> Int64 { Int64(min(max(pods, 0), Double(Int32.max)).rounded(.up)) }
 
   /// A value that can't be read is a failure: as zero it would scale the workload down.
   private func items(in answer: Answer?) throws(AutoscalerFailure) -> [(object: String, milliValue: Int64)] {

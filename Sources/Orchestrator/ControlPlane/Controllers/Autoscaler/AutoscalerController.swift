@@ -6,16 +6,22 @@ import Synchronization
 /// Carries out `AutoscalerPlan`s, for each autoscaler every fifteen seconds.
 struct AutoscalerController: Sendable {
   private static let period = Duration.seconds(15)
+  /// Every status write of the target conflicts with a write of its scale.
+  private static let scaleAttempts: Int = 5
   private let reconciler: Reconciler<ObjectKey>
 
   /// What was recommended and done lately. It is lost with the process: then the next recommendation stands alone, as in
   /// Kubernetes.
   private final class Memory: Sendable {
     private let paces = Mutex<[ObjectKey: ScalingPace]>([:])
+    let selectors: Mutex<AutoscalerSelectors> = Mutex(AutoscalerSelectors())
     func with<Result: Sendable>(_ key: ObjectKey, _ body: (inout ScalingPace) -> Result) -> Result {
       paces.withLock { body(&$0[key, default: ScalingPace()]) }
     }
-    func forget(_ key: ObjectKey) { _ = paces.withLock { $0.removeValue(forKey: key) } }
+    func forget(_ key: ObjectKey) {
+      _ = paces.withLock { $0.removeValue(forKey: key) }
+      selectors.withLock { $0.forget(key) }
+    }
   }
 
   init(_ context: ControllerContext) {
@@ -38,52 +44,88 @@ struct AutoscalerController: Sendable {
   private static func reconcile(
     _ key: ObjectKey, _ autoscaler: Value, _ context: ControllerContext, _ memory: Memory
   ) async throws {
-    let reference = autoscaler["spec"]["scaleTargetRef"]
-    var plan: AutoscalerPlan
+    let plan: AutoscalerPlan
     do {
-      let (version, kind) = (reference["apiVersion"].string ?? "v1", reference["kind"].string ?? "")
-      guard let target = context.type(apiVersion: version, kind: kind) else {
-        let group = version.split(separator: "/").dropLast().joined()
-        throw AutoscalerFailure("no matches for kind \"\(kind)\" in group \"\(group)\"")
-      }
-      var scale = try await context.client.get(
-        target, namespace: key.namespace, name: reference["name"].string ?? "", subresource: "scale")
-      let selector = scale["status"]["selector"].string ?? ""
-      let pods = try pods(selector, in: key.namespace, context)
-      let answers = await AdapterMetric.fetchAll(of: AnyObjectView(autoscaler), pods: selector, context)
-      let needsResources = answers.count < autoscaler["spec"]["metrics"].elements.count
-      let metrics = needsResources ? await metrics(selector, in: key.namespace, context) : .success([:])
-      plan = memory.with(key) {
-        AutoscalerPlan.decide(
-          autoscaler, scale: scale, pods: pods, metrics: metrics, answers: answers, pace: &$0, now: .now)
-      }
-      if let replicas = plan.replicas {
-        let before = scale["spec"]["replicas"].integer ?? 0
-        scale["spec"]["replicas"] = Value(replicas)
-        try await context.client.update(target, scale, subresource: "scale")
-        memory.with(key) { $0.note(change: replicas - before, at: .now) }
-      }
-    } catch let error as StatusError where error.code == 404 || error.code == 400 {
-      plan = .unscalable(autoscaler, error.message, now: .now)
-    } catch let error as AutoscalerFailure {
-      plan = .unscalable(autoscaler, error.message, now: .now)
+      plan = try await scaleTarget(of: autoscaler, key, context, memory)
+    } catch {
+      plan = .unscalable(autoscaler, "\(error)", now: .now)
     }
+    try Task.checkCancellation()
     for event in plan.events {
       context.events.record(
         autoscaler, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
     }
-    if plan.autoscaler["status"] != autoscaler["status"] {
+    if plan.autoscaler["status"] == autoscaler["status"] { return }
+    do {
       try await context.client.update(.autoscalers, plan.autoscaler, subresource: "status")
+    } catch {
+      // The retry waits for the next period, since each pass may double the replicas.
+      context.events.record(autoscaler, .warning, reason: "FailedUpdateStatus", message: "\(error)")
     }
   }
 
-  private static func pods(
-    _ selector: String, in namespace: String, _ context: ControllerContext
-  ) throws(AutoscalerFailure) -> [PodView] {
-    guard !selector.isEmpty, let labels = try? LabelSelector(selector) else {
-      throw AutoscalerFailure("selector is required")
+  /// - Throws: only if the target's scale can't be read. The plan reports all other failures.
+  private static func scaleTarget(
+    of autoscaler: Value, _ key: ObjectKey, _ context: ControllerContext, _ memory: Memory
+  ) async throws -> AutoscalerPlan {
+    let reference = autoscaler["spec"]["scaleTargetRef"]
+    let (version, kind) = (reference["apiVersion"].string ?? "v1", reference["kind"].string ?? "")
+    guard let target = try await context.workloadType(apiVersion: version, kind: kind) else {
+      let group = version.split(separator: "/").dropLast().joined()
+      throw AutoscalerFailure("no matches for kind \"\(kind)\" in group \"\(group)\"")
     }
-    return context.pods(in: namespace, matching: labels)
+    let scale = try await context.client.get(
+      target, namespace: key.namespace, name: reference["name"].string ?? "", subresource: "scale")
+    let selector = scale["status"]["selector"].string ?? ""
+    let current: Int64 = scale["spec"]["replicas"].integer ?? 0
+    var selection: (pods: [PodView], problem: AutoscalerSelectors.Problem?) = ([], nil)
+    var answers: [Int: AdapterMetric.Answer] = [:]
+    var usage: Result<[String: Value], AutoscalerFailure> = .success([:])
+    // Outside the range, no metric has a say.
+    if AutoscalerPlan.range(of: autoscaler).contains(current) {
+      selection = memory.selectors.withLock { selectors in
+        selectors.claim(selector, for: key) { context.pods(in: key.namespace, matching: $0) }
+      }
+      if selection.problem == nil {
+        answers = await AdapterMetric.fetchAll(of: AnyObjectView(autoscaler), pods: selector, context)
+        let needsResources = answers.count < autoscaler["spec"]["metrics"].elements.count
+        if needsResources { usage = await metrics(selector, in: key.namespace, context) }
+      }
+    }
+    var plan: AutoscalerPlan = memory.with(key) {
+      AutoscalerPlan.decide(
+        autoscaler, scale: scale, pods: selection.pods, problem: selection.problem, metrics: usage, answers: answers,
+        pace: &$0, now: .now)
+    }
+    guard let replicas = plan.replicas else { return plan }
+    do {
+      try await write(replicas, to: scale, of: target, context)
+      if autoscaler["spec"].has("behavior") { memory.with(key) { $0.note(change: replicas - current, at: .now) } }
+      plan.finishRescale(failure: nil)
+    } catch {
+      plan.finishRescale(failure: "\(error)")
+    }
+    return plan
+  }
+
+  /// Retries a conflict, unless somebody else has scaled the target since the decision.
+  private static func write(_ replicas: Int64, to judged: Value, of target: ResourceType, _ context: ControllerContext)
+    async throws
+  {
+    let key: ObjectKey = ObjectKey(judged)
+    var scale: Value = judged
+    for attempt in 1...scaleAttempts {
+      scale["spec"]["replicas"] = Value(replicas)
+      do {
+        try await context.client.update(target, scale, subresource: "scale")
+        return
+      } catch let error as StatusError where error.code == 409 && attempt < scaleAttempts {
+        scale = try await context.client.get(target, namespace: key.namespace, name: key.name, subresource: "scale")
+        guard scale["spec"] == judged["spec"], scale["metadata"]["uid"] == judged["metadata"]["uid"] else {
+          throw error
+        }
+      }
+    }
   }
 
   private static func metrics(

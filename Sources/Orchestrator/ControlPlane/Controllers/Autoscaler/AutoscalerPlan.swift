@@ -6,12 +6,14 @@ import Primitives
 /// Of several metrics the one that wants most pods counts; one that can't be read keeps the number from falling.
 /// Source: Kubernetes, "Horizontal Pod Autoscaling".
 struct AutoscalerPlan: Equatable {
-  /// The new number of pods; nil to leave it as it is.
+  /// The new number of pods; nil to leave it as it is. ``finishRescale(failure:)`` reports the write's outcome.
   var replicas: Int64?
   /// The autoscaler with its new status.
   var autoscaler: Value
   var events: [JobPlan.Event] = []
 
+  /// Why `replicas` changes, for the event.
+  private var cause: String = ""
   private let now: Timestamp
 
   private init(_ autoscaler: Value, _ now: Timestamp) {
@@ -22,45 +24,71 @@ struct AutoscalerPlan: Equatable {
   /// - Parameters:
   ///   - scale: the target's.
   ///   - pods: the target's.
+  ///   - problem: why the target's selector is unusable.
   ///   - metrics: what metrics.k8s.io tells of them, by name; or why it doesn't.
   ///   - answers: those of adapters, by the index in `spec.metrics`.
   ///   - pace: remembers what was recommended.
   static func decide(
-    _ autoscaler: Value, scale: Value, pods: [PodView], metrics: Result<[String: Value], AutoscalerFailure>,
-    answers: [Int: AdapterMetric.Answer] = [:], pace: inout ScalingPace, now: Timestamp
+    _ autoscaler: Value, scale: Value, pods: [PodView], problem: AutoscalerSelectors.Problem? = nil,
+    metrics: Result<[String: Value], AutoscalerFailure>, answers: [Int: AdapterMetric.Answer] = [:],
+    pace: inout ScalingPace, now: Timestamp
   ) -> AutoscalerPlan {
     var plan = AutoscalerPlan(autoscaler, now)
-    let spec = autoscaler["spec"]
     let current = scale["spec"]["replicas"].integer ?? 0
-    let least = max(0, spec["minReplicas"].integer ?? 1)
-    let range = least...max(least, spec["maxReplicas"].integer ?? least)
-    plan.autoscaler["status"]["currentReplicas"] = Value(scale["status"]["replicas"].integer ?? 0)
+    let range: ClosedRange<Int64> = range(of: autoscaler)
+    pace.start(from: current, at: now)
+    plan.autoscaler["status"]["currentReplicas"] = current > 0 ? Value(current) : .null
     plan.set(
       "AbleToScale", true, "SucceededGetScale", "the HPA controller was able to get the target's current scale")
     var desired = current
-    var reason = ""
-    if current == 0, least > 0 {
+    if !range.contains(current) || problem != nil, !autoscaler["status"]["currentMetrics"].isNull {
+      plan.autoscaler["status"].remove("currentMetrics")
+    }
+    if current == 0, range.lowerBound > 0 {
       plan.set(
         "ScalingActive", false, "ScalingDisabled",
         "scaling is disabled since the replica count of the target is zero")
     } else if current > range.upperBound {
-      (desired, reason) = (range.upperBound, "Current number of replicas above Spec.MaxReplicas")
+      (desired, plan.cause) = (range.upperBound, "Current number of replicas above Spec.MaxReplicas")
     } else if current < range.lowerBound {
-      (desired, reason) = (range.lowerBound, "Current number of replicas below Spec.MinReplicas")
-    } else if let (recommended, metric) = plan.recommend(scale, pods, metrics, answers) {
+      (desired, plan.cause) = (range.lowerBound, "Current number of replicas below Spec.MinReplicas")
+    } else if let problem {
+      plan.report(problem)
+      return plan
+    } else {
+      guard let (recommended, metric) = plan.recommend(scale, pods, metrics, answers) else { return plan }
       desired = plan.follow(recommended, current, range, &pace)
-      reason = desired > current ? "\(metric) above target" : "All metrics below target"
+      plan.cause = desired > current ? "\(metric) above target" : "All metrics below target"
     }
-    plan.autoscaler["status"]["desiredReplicas"] = Value(desired)
-    guard desired != current else { return plan }
-    plan.replicas = desired
-    plan.autoscaler["status"]["lastScaleTime"] = Value(now)
-    plan.set(
-      "AbleToScale", true, "SucceededRescale",
-      "the HPA controller was able to update the target scale to \(desired)")
-    plan.events.append(
-      JobPlan.Event(reason: "SuccessfulRescale", message: "New size: \(desired); reason: \(reason)"))
+    if desired == current {
+      plan.autoscaler["status"]["desiredReplicas"] = Value(desired)
+    } else {
+      plan.replicas = desired
+    }
     return plan
+  }
+
+  /// From `minReplicas` to `maxReplicas`.
+  static func range(of autoscaler: Value) -> ClosedRange<Int64> {
+    let least: Int64 = max(0, autoscaler["spec"]["minReplicas"].integer ?? 1)
+    return least...max(least, autoscaler["spec"]["maxReplicas"].integer ?? least)
+  }
+
+  /// - Parameter failure: why ``replicas`` couldn't be written to the target.
+  mutating func finishRescale(failure: String?) {
+    guard let replicas else { return }
+    let message: String = "New size: \(replicas); reason: \(cause)"
+    if let failure {
+      set(
+        "AbleToScale", false, "FailedUpdateScale",
+        "the HPA controller was unable to update the target scale: \(failure)")
+      return warn("FailedRescale", "\(message); error: \(failure)")
+    }
+    autoscaler["status"]["desiredReplicas"] = Value(replicas)
+    autoscaler["status"]["lastScaleTime"] = Value(now)
+    set(
+      "AbleToScale", true, "SucceededRescale", "the HPA controller was able to update the target scale to \(replicas)")
+    events.append(JobPlan.Event(reason: "SuccessfulRescale", message: message))
   }
 
   /// Where the target, or its number of pods, can't be found out.
@@ -69,13 +97,33 @@ struct AutoscalerPlan: Equatable {
     plan.set(
       "AbleToScale", false, "FailedGetScale",
       "the HPA controller was unable to get the target's current scale: \(why)")
-    plan.events.append(JobPlan.Event(isWarning: true, reason: "FailedGetScale", message: why))
+    plan.warn("FailedGetScale", why)
     return plan
   }
 
   private mutating func set(_ type: String, _ isTrue: Bool, _ reason: String, _ message: String) {
     autoscaler.setCondition(
       type, status: isTrue ? "True" : "False", reason: reason, message: message, now: now)
+  }
+
+  private mutating func warn(_ reason: String, _ message: String) {
+    events.append(JobPlan.Event(isWarning: true, reason: reason, message: message))
+  }
+
+  private mutating func report(_ problem: AutoscalerSelectors.Problem) {
+    let (reason, message): (String, String) =
+      switch problem {
+      case .missing: ("SelectorRequired", "selector is required")
+      case .invalid(let message): ("InvalidSelector", message)
+      case .ambiguous(let message): ("AmbiguousSelector", message)
+      }
+    if problem == .missing {
+      set("ScalingActive", false, "InvalidSelector", "the HPA target's scale is missing a selector")
+    } else {
+      set("ScalingActive", false, reason, message)
+    }
+    warn(reason, message)
+    warn("FailedComputeMetricsReplicas", message)
   }
 
   // MARK: Metrics
@@ -89,7 +137,7 @@ struct AutoscalerPlan: Equatable {
     let wanted = autoscaler["spec"]["metrics"].elements
     let tolerance: ScalingTolerance = ScalingTolerance(behavior: autoscaler["spec"]["behavior"])
     var best: (replicas: Int64, metric: String)?
-    var failures: [(reason: String, message: String)] = []
+    var failures: [(reason: String, message: String, context: String)] = []
     var values: [Value] = []
     for (index, metric) in wanted.enumerated() {
       let type = metric["type"].string ?? ""
@@ -103,7 +151,7 @@ struct AutoscalerPlan: Equatable {
         values.append(value)
         if best.map({ replicas > $0.replicas }) ?? true { best = (replicas, name) }
       } catch {
-        failures.append(("FailedGet\(type)Metric", error.message))
+        failures.append(("FailedGet\(type)Metric", error.message, Self.failureContext(of: metric)))
         // Readers pair the entries with `spec.metrics` by position.
         values.append(["type": ""])
       }
@@ -119,12 +167,21 @@ struct AutoscalerPlan: Equatable {
     guard let first = failures.first else { return nil }
     set(
       "ScalingActive", false, first.reason, "the HPA was unable to compute the replica count: \(first.message)")
-    events.append(
-      JobPlan.Event(
-        isWarning: true, reason: "FailedComputeMetricsReplicas",
-        message: "invalid metrics (\(failures.count) invalid out of \(wanted.count)), first error is: \(first.message)"
-      ))
+    warn(
+      "FailedComputeMetricsReplicas",
+      "invalid metrics (\(failures.count) invalid out of \(wanted.count)), first error is: "
+        + "failed to get \(first.context): \(first.message)")
     return nil
+  }
+
+  /// How Kubernetes' event names a metric that can't be read.
+  private static func failureContext(of metric: Value) -> String {
+    switch metric["type"].string ?? "" {
+    case "Resource": "\(metric["resource"]["name"].string ?? "") resource metric value"
+    case "ContainerResource": "\(metric["containerResource"]["container"].string ?? "") container metric value"
+    case "External": "\(metric["external"]["metric"]["name"].string ?? "") external metric value"
+    case let type: "\(type.lowercased()) metric value"
+    }
   }
 
   private static func read(
@@ -155,13 +212,12 @@ struct AutoscalerPlan: Equatable {
     } catch {
       throw AutoscalerFailure("failed to get \(resource) \(estimateName(target)): \(error.message)").caused(by: error)
     }
-    var value: Value = [
-      "name": Value(resource), "current": ["averageValue": Value(estimate.average.roundedUpToMilli())],
-    ]
+    let average: Quantity = Quantity(milli: estimate.average, format: resource == "memory" ? .binary : .decimal)
+    var value: Value = ["name": Value(resource), "current": ["averageValue": Value(average)]]
     if let percent = estimate.percent { value["current"]["averageUtilization"] = Value(percent) }
     if isContainer { value["container"] = source["container"] }
     let what = "\(resource) \(isContainer ? "container " : "")resource"
-    let name = estimate.percent == nil ? what : "\(what) utilization (percentage of request)"
+    let name = estimate.percent == nil ? "\(resource) resource" : "\(what) utilization (percentage of request)"
     return (estimate.replicas, name, ["type": Value(type), member: value])
   }
 
@@ -187,11 +243,11 @@ struct AutoscalerPlan: Equatable {
   private mutating func follow(
     _ recommended: Int64, _ current: Int64, _ range: ClosedRange<Int64>, _ pace: inout ScalingPace
   ) -> Int64 {
-    let (replicas, isStabilized, bound) = pace.follow(
+    let (replicas, stabilized, bound) = pace.follow(
       recommended, current: current, behavior: autoscaler["spec"]["behavior"], range: range, now: now)
-    if !isStabilized {
+    if stabilized == recommended {
       set("AbleToScale", true, "ReadyForNewScale", "recommended size matches current size")
-    } else if recommended < current {
+    } else if stabilized > recommended {
       set(
         "AbleToScale", true, "ScaleDownStabilized",
         "recent recommendations were higher than current one, applying the highest recent recommendation")

@@ -7,6 +7,9 @@ import KubeAPI
 /// *stabilisation window*): it goes down to the highest of them and up to the lowest. Then each *policy* bounds what may
 /// change within its period, in pods or per cent.
 ///
+/// An autoscaler without `behavior` has simpler rules: it heads for the highest recommendation of five minutes, and each
+/// step at most doubles the pods, or reaches four.
+///
 /// Source: Kubernetes, "Horizontal Pod Autoscaling", configurable scaling behavior.
 struct ScalingPace {
   private struct Moment {
@@ -32,8 +35,14 @@ struct ScalingPace {
   private var recommendations: [Moment] = []
   private var changes: [Moment] = []
 
+  /// The size that the controller first finds counts as a recommendation, so that a restart causes no sudden scale-down.
+  mutating func start(from current: Int64, at now: Timestamp) {
+    if recommendations.isEmpty { recommendations.append(Moment(time: now, count: current)) }
+  }
+
   /// Remembers that the number of pods was changed.
   mutating func note(change difference: Int64, at now: Timestamp) {
+    changes.removeAll { now.since($0.time) > Self.memory }
     changes.append(Moment(time: now, count: difference))
   }
 
@@ -41,17 +50,13 @@ struct ScalingPace {
   ///   - recommended: by the metrics.
   ///   - behavior: the autoscaler's `spec.behavior`.
   ///   - range: from `minReplicas` to `maxReplicas`.
-  /// - Returns: how many there should be now, whether that is another number than recommended because of the past, and
-  ///   what else bounds it.
+  /// - Returns: the new size, the recommendation after the windows, and the bound that separates the two.
   mutating func follow(
     _ recommended: Int64, current: Int64, behavior: Value, range: ClosedRange<Int64>, now: Timestamp
-  ) -> (replicas: Int64, isStabilized: Bool, bound: Bound) {
+  ) -> (replicas: Int64, stabilized: Int64, bound: Bound) {
     let up = behavior["scaleUp"].isNull ? AutoscalerBehavior.scaleUp : behavior["scaleUp"]
     let down = behavior["scaleDown"].isNull ? AutoscalerBehavior.scaleDown : behavior["scaleDown"]
     recommendations.removeAll { now.since($0.time) > Self.memory }
-    changes.removeAll { now.since($0.time) > Self.memory }
-    // What was there when we began to look was wanted by somebody, and lasts as long as a recommendation.
-    if recommendations.isEmpty { recommendations.append(Moment(time: now, count: current)) }
     recommendations.append(Moment(time: now, count: recommended))
     func recent(_ rules: Value, _ standard: Int64) -> [Int64] {
       let seconds = rules["stabilizationWindowSeconds"].integer ?? standard
@@ -59,26 +64,14 @@ struct ScalingPace {
     }
     let lowest = recent(up, 0).min() ?? recommended
     let highest = recent(down, Self.downWindow).max() ?? recommended
-    let stable = min(max(current, lowest), highest)
-    let (replicas, bound) = bounded(stable, current, up: up, down: down, range, now)
-    return (replicas, stable != recommended, bound)
-  }
-
-  private func bounded(
-    _ wanted: Int64, _ current: Int64, up: Value, down: Value, _ range: ClosedRange<Int64>, _ now: Timestamp
-  ) -> (Int64, Bound) {
-    if wanted > current {
-      let limit = max(current, farthest(up, from: current, isUp: true, now))
-      let most = min(range.upperBound, limit)
-      if wanted > most { return (most, limit < range.upperBound ? .up : .most) }
-    } else if wanted < current {
-      let limit = min(current, farthest(down, from: current, isUp: false, now))
-      let least = max(range.lowerBound, limit)
-      if wanted < least { return (least, limit > range.lowerBound ? .down : .least) }
-    }
-    if wanted > range.upperBound { return (range.upperBound, .most) }
-    if wanted < range.lowerBound { return (range.lowerBound, .least) }
-    return (wanted, .none)
+    let stable = behavior.isNull ? highest : min(max(current, lowest), highest)
+    let most: Int64 = behavior.isNull ? max(2 * current, 4) : max(current, farthest(up, from: current, isUp: true, now))
+    let least: Int64 = behavior.isNull ? 0 : min(current, farthest(down, from: current, isUp: false, now))
+    if stable > most, most < range.upperBound { return (most, stable, .up) }
+    if stable < least, least > range.lowerBound { return (least, stable, .down) }
+    if stable > range.upperBound { return (range.upperBound, stable, .most) }
+    if stable < range.lowerBound { return (range.lowerBound, stable, .least) }
+    return (stable, stable, .none)
   }
 
   /// How far the policies let the number go, counted from where it was when each one's period began.
@@ -92,7 +85,8 @@ struct ScalingPace {
       let value = policy["value"].integer ?? 0
       if policy["type"] == "Pods" { return isUp ? start + value : start - value }
       // Up to the next whole pod, whichever way.
-      return isUp ? start + (start * value + 99) / 100 : start - (start * min(value, 100) + 99) / 100
+      let pods: Double = Double(start) * (1 + Double(isUp ? value : -value) / 100)
+      return Int64(replicas: pods.rounded(isUp ? .up : .down))
     }
     let isFar = select == "Max"
     return (isUp == isFar ? limits.max() : limits.min()) ?? current

@@ -6,15 +6,16 @@ import Primitives
 /// The whole is a proportion: pods that use twice as much as they should are to become twice as many. What makes it
 /// long are pods that can't be counted on. Those without a measurement are taken for what moves the number least: idle
 /// where more are wanted, busy where fewer are. Those that still start use more than they will; they count as idle, and
-/// only where more are wanted. Sums are of whole nano-units, so that equal amounts are equal.
+/// only where more are wanted. Amounts are whole thousandths and utilization is whole per cent, as in Kubernetes, because
+/// the rounding can decide about a pod.
 ///
 /// Source: Kubernetes, "Horizontal Pod Autoscaling", algorithm details.
 struct UsageEstimate: Equatable {
   var replicas: Int64
   /// Of what the measured pods request; nil where the target is an amount.
   var percent: Int64?
-  /// Of the measured pods.
-  var average: Quantity
+  /// The measured pods' average, in thousandths.
+  var average: Int64
 
   /// What one pod should use.
   enum Target: Equatable {
@@ -27,15 +28,26 @@ struct UsageEstimate: Equatable {
   /// A pod that hasn't been ready at all is told from one that is no longer ready by this.
   private static let firstReadiness = Duration.seconds(30)
 
-  /// What a pod uses, and what it should.
-  private struct Share {
-    var used: Int128
-    var wanted: Int128
-  }
+  /// Sums over a group of pods, in thousandths.
+  private struct Load {
+    var pods: Int = 0
+    var used: Int128 = 0
+    var requested: Int128 = 0
 
-  /// A share counts no more than ten million millions of the unit: what people may ask for is beyond any machine, and a
-  /// sum of it beyond any number.
-  private static let largestShare = Int128(10_000_000_000_000) * 1_000_000_000
+    var average: Int64 { Int64(clamping: used / Int128(pods)) }
+    var percent: Int64 { Int64(Int32(clamping: used * 100 / requested)) }
+
+    mutating func add(used: Int128, requested: Int128) {
+      self = Load(pods: pods + 1, used: self.used + used, requested: self.requested + requested)
+    }
+
+    func ratio(to target: Target) -> Double {
+      switch target {
+      case .percentOfRequests(let wanted): Double(percent) / Double(wanted)
+      case .amount(let wanted): Double(average) / Double(wanted.milliValue)
+      }
+    }
+  }
 
   /// - Parameters:
   ///   - container: counts this container alone; nil for all.
@@ -47,78 +59,77 @@ struct UsageEstimate: Equatable {
     _ resource: String, container: String?, target: Target, current: Int64, pods: [PodView],
     metrics: [String: Value], tolerance: ScalingTolerance, now: Timestamp
   ) throws(AutoscalerFailure) -> UsageEstimate {
-    var measured: [Share] = []
-    var starting: [Share] = []
-    var unknown: [Share] = []
-    for pod in pods where !pod.isBeingDeleted && !pod.isFinished {
-      var share = Share(used: 0, wanted: try wanted(resource, container, target, pod))
-      let sample = metrics[pod.name]
-      guard pod.phase != .pending else {
-        starting.append(share)
-        continue
+    if pods.isEmpty { throw AutoscalerFailure("no pods returned by selector while calculating replica count") }
+    let isUtilization: Bool = if case .amount = target { false } else { true }
+    var load: Load = Load()
+    // These are the requests of the pods without a usable sample.
+    var (starting, unmeasured): ([Int128], [Int128]) = ([], [])
+    for pod in pods where !pod.isBeingDeleted && pod.phase != .failed {
+      let requested: Int128 = isUtilization ? try request(resource, container, pod) : 0
+      let sample: Value = metrics[pod.name] ?? .null
+      let usage: Int128? = used(resource, container, sample)
+      if pod.phase == .pending || usage != nil && resource == "cpu" && isStarting(pod, sample, now) {
+        starting.append(requested)
+      } else if let usage {
+        load.add(used: usage, requested: requested)
+      } else {
+        unmeasured.append(requested)
       }
-      guard let sample, let used = used(resource, container, sample) else {
-        unknown.append(share)
-        continue
-      }
-      share.used = used
-      if resource == "cpu", isStarting(pod, sample, now) { starting.append(share) } else { measured.append(share) }
     }
-    let used = measured.reduce(0) { $0 + $1.used }
-    let wanted = measured.reduce(0) { $0 + $1.wanted }
-    guard wanted > 0 else {
+    let measuredPods: Int = load.pods
+    guard measuredPods > 0 else {
       throw AutoscalerFailure("did not receive metrics for targeted pods (pods might be unready)")
     }
-    var estimate = UsageEstimate(
-      replicas: current, percent: nil, average: Quantity(nanoUnits: used / Int128(measured.count)))
-    if case .percentOfRequests(let percent) = target {
-      estimate.percent = Int64(clamping: used * Int128(percent) / wanted)
-    }
-    let isMore = used > wanted
-    if isMore {
-      measured += starting.map { Share(used: 0, wanted: $0.wanted) } + unknown
+    if isUtilization {
+      guard load.requested > 0 else { throw AutoscalerFailure("no metrics returned matched known pods") }
     } else {
-      measured += unknown.map { Share(used: full($0, target), wanted: $0.wanted) }
+      // An average needs no requests, so it includes the samples of pods that the cache lacks.
+      for name in Set(metrics.keys).subtracting(pods.map(\.name)) {
+        if let usage = used(resource, container, metrics[name] ?? .null) { load.add(used: usage, requested: 0) }
+      }
     }
-    estimate.replicas = replicas(for: measured, isMore: isMore, current: current, tolerance)
+    var estimate = UsageEstimate(replicas: current, percent: isUtilization ? load.percent : nil, average: load.average)
+    let ratio: Double = load.ratio(to: target)
+    let assumed: [Int128] = ratio > 1 ? starting + unmeasured : unmeasured
+    for requested in assumed { load.add(used: ratio > 1 ? 0 : fullUse(of: requested, target), requested: requested) }
+    let cautious: Double = load.ratio(to: target)
+    // Assumptions may dampen a change, but never cause or reverse one.
+    guard ratio != 1, !tolerance.allows(cautious), (cautious > 1) == (ratio > 1) else { return estimate }
+    let count: Int64 = Int64(replicas: cautious * Double(assumed.isEmpty ? measuredPods : load.pods))
+    if assumed.isEmpty || (count > current) == (ratio > 1) { estimate.replicas = count }
     return estimate
   }
 
-  private static func replicas(for shares: [Share], isMore: Bool, current: Int64, _ tolerance: ScalingTolerance)
-    -> Int64
-  {
-    let used = shares.reduce(0) { $0 + $1.used }
-    let wanted = shares.reduce(0) { $0 + $1.wanted }
-    // What can't be counted on may not turn more into fewer.
-    guard !tolerance.allows(Double(used) / Double(wanted)), (used > wanted) == isMore else { return current }
-    let (quotient, remainder) = (used * Int128(shares.count)).quotientAndRemainder(dividingBy: wanted)
-    let count = Int64(clamping: quotient + (remainder > 0 ? 1 : 0))
-    return isMore ? max(count, current) : min(count, current)
-  }
-
   /// What a pod that isn't measured is taken to use where fewer are wanted: what it requests, or the target.
-  private static func full(_ share: Share, _ target: Target) -> Int128 {
-    guard case .percentOfRequests(let percent) = target, percent < 100 else { return share.wanted }
-    return share.wanted * 100 / Int128(percent)
+  private static func fullUse(of requested: Int128, _ target: Target) -> Int128 {
+    switch target {
+    case .percentOfRequests(let percent): requested * Int128(max(percent, 100)) / 100
+    case .amount(let quantity): Int128(quantity.milliValue)
+    }
   }
 
-  private static func wanted(
-    _ resource: String, _ container: String?, _ target: Target, _ pod: PodView
-  ) throws(AutoscalerFailure) -> Int128 {
-    switch target {
-    case .amount(let quantity): return min(quantity.nanoUnits, largestShare)
-    case .percentOfRequests(let percent):
-      var sum: Int128 = 0
-      let sidecars = pod.initContainers.filter { $0["restartPolicy"] == "Always" }
-      for own in pod.containers + sidecars where container == nil || own["name"].string == container {
-        guard let request = own["resources"]["requests"][resource].quantity else {
-          throw AutoscalerFailure(
-            "missing request for \(resource) in container \(own["name"].string ?? "") of Pod \(pod.name)")
-        }
-        sum = min(sum + request.nanoUnits, largestShare)
+  private static func request(_ resource: String, _ container: String?, _ pod: PodView) throws(AutoscalerFailure)
+    -> Int128
+  {
+    if container == nil, !pod.object["spec"]["resources"]["requests"].members.isEmpty {
+      guard let whole = pod.requests.find(resource) else {
+        throw AutoscalerFailure("missing pod-level request for \(resource) in Pod \(pod.name)")
       }
-      return min(sum * Int128(percent) / 100, largestShare)
+      return Int128(whole.milliValue)
     }
+    let sidecars = pod.initContainers.filter { $0["restartPolicy"] == "Always" }
+    let counted: [Value] = (pod.containers + sidecars).filter { container == nil || $0["name"].string == container }
+    if let container, counted.isEmpty { throw AutoscalerFailure("container \(container) not found in Pod \(pod.name)") }
+    var sum: Int128 = 0
+    for own in counted {
+      guard let request = own["resources"]["requests"][resource].quantity else {
+        throw AutoscalerFailure(
+          "missing request for \(resource) in container \(own["name"].string ?? "") of Pod \(pod.name)")
+      }
+      sum += Int128(request.milliValue)
+    }
+    // The bound keeps the product with any percentage within 128 bits.
+    return min(sum, Int128(Int64.max))
   }
 
   private static func used(_ resource: String, _ container: String?, _ sample: Value) -> Int128? {
@@ -126,38 +137,20 @@ struct UsageEstimate: Equatable {
     var sum: Int128 = 0
     for own in containers {
       guard let quantity = own["usage"][resource].quantity else { return nil }
-      sum = min(sum + quantity.nanoUnits, largestShare)
+      sum += Int128(quantity.milliValue)
     }
     return containers.isEmpty ? nil : sum
   }
 
   private static func isStarting(_ pod: PodView, _ sample: Value, _ now: Timestamp) -> Bool {
-    guard let ready = pod.condition("Ready"), let began = pod.object["status"]["startTime"].timestamp,
-      let changed = ready["lastTransitionTime"].timestamp
+    guard let ready = pod.condition("Ready"), let began = pod.object["status"]["startTime"].timestamp
     else { return true }
-    let isReady = ready["status"] == "True"
+    let changed: Timestamp = ready["lastTransitionTime"].timestamp ?? .distantPast
+    let isReady = ready["status"] != "False"
     guard now.since(began) < startTime else { return !isReady && changed.since(began) < firstReadiness }
     // A measurement that began before the pod was ready tells of its start.
     let taken = sample["timestamp"].timestamp ?? now
-    return !isReady || taken.since(changed) < window(sample)
-  }
-
-  /// The time over which a sample was taken, in Go's notation: `10s`, `1m2.5s`.
-  private static func window(_ sample: Value) -> Duration {
-    var seconds = 0.0
-    var number = ""
-    for character in sample["window"].string ?? "" {
-      switch character {
-      case "h": seconds += 3_600 * (Double(number) ?? 0)
-      case "m": seconds += 60 * (Double(number) ?? 0)
-      case "s": seconds += Double(number) ?? 0
-      default:
-        number.append(character)
-        continue
-      }
-      number = ""
-    }
-    return .seconds(min(seconds, 3_600))
+    return !isReady || taken.since(changed) < GoDuration.parse(sample["window"].string ?? "") ?? .zero
   }
 }
 
