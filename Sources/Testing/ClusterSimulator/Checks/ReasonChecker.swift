@@ -30,6 +30,7 @@ struct ReasonChecker {
     case "Pod": checkPod(past)
     case "Job": JobRules(past: past, job: object.uid).checkEnd()
     case "ReplicaSet": DeploymentRules(past: past).checkGrowth()
+    case "Deployment": RolloutVerdictRules(past: past).check()
     case "Node":
       story.check(
         !past.isExact || story.troubledMachines.contains(object.name) || write.isCreation

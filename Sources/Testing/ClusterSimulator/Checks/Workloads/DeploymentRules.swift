@@ -57,3 +57,41 @@ struct DeploymentRules {
       .workloadRules, set, "grows beside old pods, although the strategy is Recreate")
   }
 }
+
+/// Judges a Deployment's Progressing condition, by which a pipeline proceeds or rolls back.
+struct RolloutVerdictRules {
+  let past: Past
+
+  func check() {
+    let (write, deployment) = (past.write, past.write.object)
+    if reports("NewReplicaSetAvailable", write) {
+      // A ReplicaSet's status may be older than any cache, so every pod that was ever ready counts.
+      let ready: [Write] = past.story.writes.filter {
+        $0.kind == "Pod" && $0.key.namespace == deployment.namespace && $0.object.app == deployment.app
+          && PodView($0.new).isReady && PodView($0.new).hasTemplate(of: deployment.spec)
+      }
+      past.story.check(
+        Set(ready.map(\.object.uid)).count >= deployment.spec["replicas"].int ?? 0, .workloadRules, deployment,
+        "reports success before its new pods have been ready")
+    }
+    guard reports("ProgressDeadlineExceeded", write), past.isExact else { return }
+    let history: [Write] = past.state.history(of: deployment.uid)
+    let start: Int =
+      history.lastIndex {
+        $0.old["spec"]["template"] != $0.new["spec"]["template"] || $0.old["spec"]["paused"] != $0.new["spec"]["paused"]
+      } ?? 0
+    past.story.check(
+      deployment.spec["paused"] != true && !history[start...].contains { reports("NewReplicaSetAvailable", $0) },
+      .workloadRules, deployment, "reports a failed rollout, although none is running")
+    let lastProgress: Value = AnyObjectView(write.old).condition("Progressing")?["lastUpdateTime"] ?? .null
+    past.story.check(
+      past.mayHavePassed(deployment.spec["progressDeadlineSeconds"], since: lastProgress), .workloadRules, deployment,
+      "reports a failed rollout before its deadline")
+  }
+
+  private func reports(_ reason: String, _ write: Write) -> Bool {
+    [write.old, write.new].map { AnyObjectView($0).condition("Progressing")?["reason"].string == reason } == [
+      false, true,
+    ]
+  }
+}
