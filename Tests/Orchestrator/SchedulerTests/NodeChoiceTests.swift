@@ -58,8 +58,9 @@ import Testing
       if number < 200 { pod["metadata"]["labels"]["app"] = "guarded" }
       snapshot.place(PodView(pod), on: String(number))
     }
-    #expect(Preemption.decide(RandomObjects.pod("new", cpu: "1"), snapshot)?.node == "199")
+    // The search for the empty uid begins at the first node.
+    #expect(["", "x"].map { Preemption.decide(RandomObjects.pod($0, cpu: "1"), snapshot)?.node } == ["199", "200"])
     let budget: Value = ["spec": ["selector": ["matchLabels": ["app": "guarded"]]]]
-    #expect(Preemption.decide(RandomObjects.pod("new", cpu: "1"), snapshot, budgets: [budget])?.node == "200")
+    #expect(Preemption.decide(RandomObjects.pod("", cpu: "1"), snapshot, budgets: [budget])?.node == "200")
   }
 }

@@ -22,7 +22,7 @@ import Testing
 /// - `version 1.34` chooses the scores. `service APP` adds a Service, and `controller APP` gives owners a selector.
 ///   A node takes `image=NAME=MIB`, and `zone=ZONE` for the standard labels of host and zone.
 /// - `preempt NAME ...` prints which pods would make room, and for that `budget app=web allowed=1` protects all but
-///   one.
+///   one. A budget as JSON replaces all others.
 /// - `nominate NAME NODE ...` keeps room on a node.
 /// - `explain NAME ...` prints what `martlet explain` prints, and counts the pod nowhere.
 /// - `storage` gives claims, volumes and classes as JSON: `{"claims": [], "volumes": [], "classes": []}`, and the
@@ -105,6 +105,9 @@ private struct World {
         throw GoldenError(message: "the explanation tells of another decision")
       }
       return explanation.text
+    case "budget" where !command.input.isEmpty:
+      budgets = [try Value(json: Array(command.input.utf8))]
+      return ""
     case "budget":
       let parts = name.split(separator: "=").map(String.init)
       budgets.append([

@@ -82,7 +82,12 @@ public struct Preemption: Sendable, Equatable {
     var best: (plan: Preemption, cost: Cost)?
     var search: VictimSearch = VictimSearch(for: pod, snapshot)
     var found = 0
-    let names: [String] = names?.sorted() ?? snapshot.nodes.map(\.name)
+    var names: [String] = names?.sorted() ?? snapshot.nodes.map(\.name)
+    if names.count > wanted(of: names.count) {
+      // Each pod's search begins at another node, so that the first nodes by name don't supply all victims.
+      let start: Int = pod.uid.utf8.reduce(0) { ($0 * 31 + Int($1)) % names.count }
+      names = Array(names[start...] + names[..<start])
+    }
     // The search goes on for as long as every choice would violate a budget.
     for name in names where found < wanted(of: names.count) || best?.cost.violations != 0 {
       guard let slot: NodeSlot = snapshot.slot(of: name),

@@ -158,7 +158,7 @@ struct DeviceAllocator {
   /// Why the request can't have this device, regardless of which other devices are chosen; nil if it can.
   private func obstacle(to device: Device, in pool: DevicePool, for request: DeviceRequest) -> String? {
     if !request.hasAdminAccess, inventory.isHeld(device.id) { return "are in use" }
-    if pool.hasRepeatedNames { return "are in a pool that repeats a device name" }
+    if pool.hasRepeatedNames { return "are in a pool that repeats the name of a device or counter set" }
     if !device.object["bindingConditions"].isEmpty { return "have binding conditions, which are not supported" }
     if let taint: Value = Taint.untolerated(ofDevice: device.object, by: request.object).first {
       return "have the untolerated taint \(taint["key"].string ?? "")"

@@ -47,7 +47,10 @@ struct DevicePool: Sendable {
     let generation: Int64? = slices.values.map(\.view.poolGeneration).max()
     current = slices.values.filter { $0.view.poolGeneration == generation }.sorted { $0.view.name < $1.view.name }
     let names: [String] = current.flatMap(\.devices).map(\.id.device)
-    hasRepeatedNames = Set(names).count < names.count
+    let sets: [String] = current.flatMap { $0.view.object["spec"]["sharedCounters"].elements }.compactMap {
+      $0["name"].string
+    }
+    hasRepeatedNames = Set(names).count < names.count || Set(sets).count < sets.count
   }
 
   func devices(reachableFrom node: NodeView) -> [Device] {
