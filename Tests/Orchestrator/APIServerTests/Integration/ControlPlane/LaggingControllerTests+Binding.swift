@@ -20,6 +20,28 @@ extension LaggingControllerTests {
     }
   }
 
+  @Test func `writes the conditions of a refused and a preempted pod`() async throws {
+    try await withContext { context, api in
+      let loop = SchedulingLoop(client: api, volumeWait: .seconds(600), log: context.log)
+      var web = try await api.create(.pods, namespace: "default", pod(["name": "web", "finalizers": ["a.test/keep"]]))
+      web["status"]["conditions"] = [
+        ["type": "PodScheduled", "status": "False", "lastTransitionTime": "2020-01-01T00:00:00Z"]
+      ]
+      // The API server refuses a binding to a node without a name.
+      loop.nodes.store(["metadata": ["name": ""]])
+      loop.pods.store(web)
+      try await loop.schedule(ObjectKey(web), reports: false)
+      try await loop.bind(ObjectKey(web))
+      try await api.preempt(PodView(web))
+      let result = PodView(try await api.get(.pods, namespace: "default", name: "web"))
+      let (scheduled, target) = (
+        result.condition("PodScheduled") ?? .null, result.condition("DisruptionTarget") ?? .null
+      )
+      let seen: [Value] = [scheduled["reason"], scheduled["lastTransitionTime"], target["observedGeneration"]]
+      #expect(seen == ["SchedulerError", "2020-01-01T00:00:00Z", 1])
+    }
+  }
+
   @Test(arguments: ["node", "claim", "provisioner", "preemptor", "deletion"])
   func `frees the place of a pod whose wait for a volume is cut short`(by cause: String) async throws {
     try await withContext { context, api in
