@@ -46,7 +46,8 @@ struct ReasonChecker {
   func check(stopOf sandbox: SandboxStatus, on node: SimulatedNode, hasFailedProbes: Bool) {
     guard let pod: PodView = state.find(uid: sandbox.podUID).map({ PodView($0.object) }) else { return }
     story.check(
-      !pod.isActive || hasFailedProbes || node.runtime.hadPressure || pod.app == RestartRules.app, .reasons, pod,
+      !pod.isActive || hasFailedProbes || node.runtime.hadPressure || pod.app == RestartRules.app
+        || pod.app == PinnedPods.ordinary, .reasons, pod,
       "has a container stopped without a reason")
   }
 
@@ -73,6 +74,7 @@ struct ReasonChecker {
       story.check(
         past.ever(node: pod.nodeName) { $0?.isReady != true }, .reasons, pod, "was marked unready on a ready node")
     }
+    PinnedPods.check(past)
     if pod.status["reason"] == "Evicted" {
       let node: SimulatedNode? = cluster.nodes.first { $0.machine.name == pod.nodeName }
       story.check(node?.runtime.hadPressure == true, .reasons, pod, "was evicted from a node without pressure")
