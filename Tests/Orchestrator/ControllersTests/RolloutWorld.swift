@@ -41,7 +41,7 @@ struct RolloutWorld {
   // MARK: The user
 
   /// Applies `replicas=`, `image=`, `surge=`, `unavailable=`, `min-ready=`, `deadline=`, `history=`,
-  /// `annotation=key=value`, `recreate`, `rolling`, `pause` and `resume`.
+  /// `memory=`, `annotation=key=value`, `recreate`, `rolling`, `pause` and `resume`.
   mutating func apply(_ command: GoldenCommand) {
     if deployment.isNull {
       deployment = [
@@ -69,6 +69,9 @@ struct RolloutWorld {
     }
     if let image = command.value("image") {
       deployment["spec"]["template"]["spec"]["containers"][0]["image"] = Value(image)
+    }
+    if let memory = command.value("memory") {
+      deployment["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"] = Value(memory)
     }
     for (word, field) in [("surge", "maxSurge"), ("unavailable", "maxUnavailable")] {
       if let text = command.value(word) {

@@ -112,10 +112,15 @@ struct Rollout {
     }
     all = sorted
     let wanted = Rollout.comparable(deployment.template)
-    // Kubernetes' controller copies the template in Go's form: `1Gi` for `1024Mi`.
-    let new =
-      sorted.first { Rollout.comparable($0.template) == wanted }
-      ?? sorted.first { CanonicalTemplate.of(Rollout.comparable($0.template)) == CanonicalTemplate.of(wanted) }
+    func oldest(equalAs form: (Value) -> Value) -> ReplicaSetView? {
+      if sorted.isEmpty { return nil }
+      let target: Value = form(wanted)
+      return sorted.first { form(Rollout.comparable($0.template)) == target }
+    }
+    // Another notation of a quantity starts no rollout. If each notation has its ReplicaSet, the closest one stays in use.
+    let new: ReplicaSetView? =
+      oldest { $0 } ?? oldest { CanonicalTemplate.of($0) }
+      ?? oldest { CanonicalTemplate.of($0, quantitiesAs: .decimal) }
     self.new = new
     old = sorted.filter { $0.uid != new?.uid }
   }

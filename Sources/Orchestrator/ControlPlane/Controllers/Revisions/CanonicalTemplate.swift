@@ -11,16 +11,18 @@ enum CanonicalTemplate {
     "core.v1.TypedObjectReference": "apiGroup",
   ]
 
-  static func of(_ template: Value) -> Value {
-    canonical(Schema.podTemplate.current(template), as: .object(Schema.podTemplate.id))
+  /// - Parameter format: one for all quantities, so that `1Ki` equals `1024`. Go keeps each quantity's own.
+  static func of(_ template: Value, quantitiesAs format: Quantity.Format? = nil) -> Value {
+    canonical(Schema.podTemplate.current(template), as: .object(Schema.podTemplate.id), format)
   }
 
-  private static func canonical(_ value: Value, as type: FieldType) -> Value {
+  private static func canonical(_ value: Value, as type: FieldType, _ format: Quantity.Format?) -> Value {
     if value.isNull { return value }
     switch type {
-    case .quantity: return value.quantity.map { Value($0) } ?? value
-    case .array(let element): return .array(value.elements.map { canonical($0, as: element) })
-    case .map(let element): return sorted(value) { _ in element }
+    case .quantity:
+      return value.quantity.map { Value(Quantity(nanoUnits: $0.nanoUnits, format: format ?? $0.format)) } ?? value
+    case .array(let element): return .array(value.elements.map { canonical($0, as: element, format) })
+    case .map(let element): return sorted(value, format) { _ in element }
     case .object(let id):
       let schema = SchemaCatalog.kubernetes[id]
       var value = value
@@ -33,13 +35,13 @@ enum CanonicalTemplate {
         }
       }
       if let name = nulls[schema.name], !value.has(name) { value.set(name, to: .null) }
-      return sorted(value) { schema.field($0)?.type ?? .any }
+      return sorted(value, format) { schema.field($0)?.type ?? .any }
     default: return value
     }
   }
 
-  private static func sorted(_ object: Value, type: (String) -> FieldType) -> Value {
+  private static func sorted(_ object: Value, _ format: Quantity.Format?, type: (String) -> FieldType) -> Value {
     let members = object.members.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }
-    return .object(Value.Object(members.map { ($0.key, canonical($0.value, as: type($0.key))) }))
+    return .object(Value.Object(members.map { ($0.key, canonical($0.value, as: type($0.key), format)) }))
   }
 }
