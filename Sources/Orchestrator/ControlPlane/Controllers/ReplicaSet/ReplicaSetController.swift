@@ -47,11 +47,12 @@ struct ReplicaSetController: Sendable {
     let set = ReplicaSetView(object)
     let mayAct = try await PodCreation.isSettled(object, context, expectations)
     var pods: [PodView] = []
+    let now: Timestamp = .now
     var plan = pace.measure(key) {
       let orphans = context.orphans(.pods, in: key.namespace, matching: set.selector)
       let own = context.informer(.pods).unordered(index: ControllerContext.byController, set.uid)
       pods = (own + orphans).map(PodView.init)
-      return ReplicaSetPlan.decide(set, pods: pods, siblings: { siblings(of: set, sets, context) }, now: .now)
+      return ReplicaSetPlan.decide(set, pods: pods, siblings: { siblings(of: set, sets, context) }, now: now)
     }
     if !mayAct { queue.add(key, after: Expectations.patience) }
     var failure: (any Error)?
@@ -87,7 +88,10 @@ struct ReplicaSetController: Sendable {
       updated["status"] = plan.status
       try await context.client.update(sets.type, updated, subresource: "status")
     }
-    if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
+    if let seconds = plan.checkAgainAfter {
+      // Readiness is recorded in whole seconds, so a pod becomes available at the start of one.
+      queue.add(key, after: Timestamp(secondsSinceEpoch: now.secondsSinceEpoch + seconds).since(.now))
+    }
     if let failure { throw failure }
   }
 }
