@@ -19,7 +19,7 @@ import Testing
 /// | `broken limits` / `whole limits` | running containers can't, can be resized |
 /// | `settle` | decides and performs until nothing is left to do, and prints it all |
 /// | `probe a liveness fail times=3` | results of a probe: `ok` or `fail` (`liveness=a` in `pod` asks for it) |
-/// | `exit a code=1 [reason=R] [message=M]` | a container's process ends |
+/// | `exit a code=1 [reason=R] [message=M [times=9]]` | a container's process ends |
 /// | `missing a` / `found a` | its image can't, can be had |
 /// | `image a busybox:2` | the manifest names another image for it |
 /// | `broken volumes` / `whole volumes` | volumes can't, can be filled |
@@ -31,6 +31,12 @@ import Testing
 /// | `evict` | the node doesn't keep the pod |
 /// | `delete grace=30` | the API marks the pod |
 /// | `prepared s` | its preStop hook has ended (`prestop=s` in `pod` gives it one) |
+/// | `hook a ok` / `hook a fail` | its postStart hook ends (`poststart=a` in `pod` gives it one) |
+/// | `slow a` / `found a` | its pull hangs, goes on |
+/// | `unrecord a` | the runtime has it as created again |
+/// | `set spec.hostNetwork true` | a field of the pod, as JSON with single quotes |
+/// | `quietly` | `settle`, without printing |
+/// | `show podIP conditions.2` | fields of the status |
 /// | `status` | the whole status as JSON |
 struct LifecycleWorld {
   var lifecycle = LifecycleWorld.newLifecycle
@@ -38,6 +44,7 @@ struct LifecycleWorld {
   var sandboxes: [SandboxStatus] = []
   var now = try! Timestamp("2026-11-23T12:00:00Z")
   var missingImages: Set<String> = []
+  var slowImages: Set<String> = []
   var hasBrokenVolumes = false
   var hasBrokenLimits = false
   var isInAPI = true
@@ -63,7 +70,19 @@ struct LifecycleWorld {
     case "exit": try exit(command)
     case "probe": return try probe(command)
     case "missing": missingImages.insert(command.arguments[0])
-    case "found": missingImages.remove(command.arguments[0])
+    case "slow": slowImages.insert(command.arguments[0])
+    case "found":
+      missingImages.remove(command.arguments[0])
+      slowImages.remove(command.arguments[0])
+    case "quietly": _ = settle()
+    case "hook":
+      lifecycle.postStartResults[newest(command.arguments[0])] =
+        command.arguments[1] == "ok" ? .succeeded : .failed("no")
+    case "unrecord": change(newest(command.arguments[0])) { $0.state = .created }
+    case "set":
+      let path = command.arguments[0].split(separator: ".").map(String.init)
+      pod[path[0]][path[1]] = try Value(json: Array(command.arguments[1].replacing("'", with: "\"").utf8))
+    case "show": return command.arguments.map(show).joined(separator: "\n")
     case "image": changeImage(of: command.arguments[0], to: command.arguments[1])
     case "broken", "whole":
       let isBroken = command.name == "broken"
@@ -91,6 +110,17 @@ struct LifecycleWorld {
     return ""
   }
 
+  private func newest(_ name: String) -> ContainerID { sandboxes.flatMap(\.containers).last { $0.name == name }!.id }
+
+  private func show(_ path: String) -> String {
+    var value: Value = pod["status"]
+    for key in path.split(separator: ".") {
+      if let index = Int(key) { value = value[index] } else { value = value[String(key)] }
+    }
+    if let count = value.string?.utf8.count, count > 500 { return "\(count) bytes" }
+    return value.jsonString
+  }
+
   private mutating func makePod(_ command: GoldenCommand) {
     self = LifecycleWorld()
     var spec: Value = [
@@ -107,8 +137,8 @@ struct LifecycleWorld {
     if let names = command.value("init") {
       spec["initContainers"] = .array(names.split(separator: ",").map { container(String($0)) })
     }
-    if let name = command.value("sidecar") {
-      spec["initContainers"].append(container(name, [("restartPolicy", "Always")]))
+    for name in command.value("sidecar")?.split(separator: ",") ?? [] {
+      spec["initContainers"].append(container(String(name), [("restartPolicy", "Always")]))
     }
     if let name = command.value("then") { spec["initContainers"].append(container(name)) }
     for kind in ProbeKind.allCases {
@@ -121,13 +151,14 @@ struct LifecycleWorld {
         if !list.isEmpty { spec[key] = .array(list) }
       }
     }
-    if let name = command.value("prestop") {
+    for hook in ["postStart", "preStop"] {
+      guard let name = command.value(hook.lowercased()) else { continue }
       for key in ["containers", "initContainers"] where !spec[key].isEmpty {
         spec[key] = .array(
           spec[key].elements.map { container in
             var container = container
             if container["name"].string == name {
-              container["lifecycle"] = ["preStop": ["sleep": ["seconds": 5]]]
+              container["lifecycle"][hook] = ["sleep": ["seconds": 5]]
             }
             return container
           })
@@ -213,13 +244,26 @@ struct LifecycleWorld {
         let after = summary()
         if before != after { lines.append(after) }
       }
-      if decision.actions.isEmpty {
+      if decision.actions.allSatisfy(isUnderWay) {
+        for action in decision.actions { lines.append("> " + perform(action)) }
         if let time = decision.wakeAt { lines.append("wake after \(time.since(now))") }
         return lines.joined(separator: "\n")
       }
-      for action in decision.actions { lines.append("> " + perform(action)) }
+      for action in decision.actions where !isUnderWay(action) {
+        lines.append("> " + perform(action))
+        guard case .startContainer(let container, _, _) = action else { continue }
+        if container.postStart != nil || isUnderWay(action) { break }
+      }
     }
     return (lines + ["never settles"]).joined(separator: "\n")
+  }
+
+  private func isUnderWay(_ action: PodLifecycle.Action) -> Bool {
+    switch action {
+    case .runPostStart: true
+    case .startContainer(let container, _, _): lifecycle.fetching.intersection(slowImages).contains(container.name)
+    default: false
+    }
   }
 
   /// As a JSON merge patch.
@@ -245,6 +289,10 @@ struct LifecycleWorld {
       lifecycle.sandboxCreated()
       return "create sandbox s\(attempt)"
     case .startContainer(let container, let attempt, let step):
+      if slowImages.contains(container.name) {
+        return (lifecycle.fetching.insert(container.name).inserted ? "pull " : "go on pulling ") + container.name
+      }
+      lifecycle.fetching.remove(container.name)
       if missingImages.contains(container.name) {
         let isNever = container.pullPolicy == .never
         lifecycle.startFailed(
@@ -263,6 +311,7 @@ struct LifecycleWorld {
       }
       lifecycle.started(container.name)
       return "start \(container.name)/\(attempt) step \(step)"
+    case .runPostStart(_, let name): return "run postStart of \(name)"
     case .prepareStop(let id, let name, let grace):
       lifecycle.preparationBegan(id)
       return "prepare stop of \(name) within \(grace) s"
@@ -328,7 +377,7 @@ struct LifecycleWorld {
     end(
       running.id, code: code,
       reason: command.value("reason") ?? (code == 0 ? "Completed" : "Error"),
-      message: command.value("message") ?? "")
+      message: String(repeating: command.value("message") ?? "", count: command.integer("times") ?? 1))
   }
 
   private mutating func probe(_ command: GoldenCommand) throws -> String {

@@ -72,8 +72,10 @@ import Testing
       try #require(symlink(top, paths.volume("u", "scratch") + "/out") == 0)
       do {
         try await PodVolumes(paths: paths, api: api).prepare(pod)
-        let made = try await ContainerPreparation(paths: paths, api: api).configuration(
-          pod, pod.containers[0], image: image, attempt: 0, backOffStep: 0, addresses: [], podAddresses: [])
+        let preparation = ContainerPreparation(paths: paths, api: api)
+        let variables = try await preparation.variables(pod, pod.containers[0], addresses: [], podAddresses: [])
+        let made = try await preparation.configuration(
+          pod, pod.containers[0], image: image, attempt: 0, backOffStep: 0, environment: variables)
         for mount in made.mounts where !mount.part.isEmpty {
           _ = try VolumePart(volume: mount.source, path: mount.part, place: "").open()
         }

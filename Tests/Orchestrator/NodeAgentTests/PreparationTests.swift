@@ -24,20 +24,48 @@ import VolumeMounts
     }
   }
 
-  @Test func `a config map's binary data makes no variables`() async throws {
-    let pod = PodManifest([
-      "spec": ["containers": [["name": "c", "image": "x", "envFrom": [["configMapRef": ["name": "m"]]]]]]
-    ])
+  @Test(arguments: [
+    ("'envFrom':[{'configMapRef':{'name':'m'},'prefix':'P'}]", "PA=1"),
+    ("'envFrom':[{'configMapRef':{'name':'m'}}],'env':[{'name':'A','value':'$(A)2'}]", "A=12"),
+    ("'env':[{'name':'X','value':'$(Y)'},{'name':'Y','value':'1'}]", "X=$(Y) Y=1"),
+    ("'envFrom':[{'secretRef':{'name':'s','optional':true}}]", ""),
+    ("'envFrom':[{'secretRef':{'name':'s'}}]", "secret \"s\" not found"),
+    ("'env':[{'name':'X','valueFrom':{'configMapKeyRef':{'name':'m','key':'B','optional':true}}}]", ""),
+    (
+      "'env':[{'name':'X','valueFrom':{'configMapKeyRef':{'name':'m','key':'B'}}}]",
+      "couldn't find key B in ConfigMap /m"
+    ),
+    ("'env':[{'name':'X','valueFrom':{'fieldRef':{'fieldPath':'status.podIPs'}}}]", "X=10.0.0.2,fd00::2"),
+  ])
+  func `variables come from their sources, but not from binary data`(fields: String, expected: String) async throws {
+    let pod = try Self.pod("'containers':[{'name':'c',\(fields)}]")
     let api = ScriptedAPI(pod.object)
     api.state.withLock {
       $0.configMaps["m"] = ["kind": "ConfigMap", "data": ["A": "1"], "binaryData": ["B": "AP8="]]
     }
-    let digest = try #require(Digest("sha256:" + String(repeating: "0", count: 64)))
-    let image = Image(
-      id: digest, manifest: digest, names: [], layers: [], size: 0, configuration: Image.Configuration())
-    let made = try await ContainerPreparation(paths: PodPaths(root: "/"), api: api).configuration(
-      pod, pod.containers[0], image: image, attempt: 0, backOffStep: 0, addresses: [], podAddresses: [])
-    #expect(made.environment.map { "\($0.name)=\($0.value)" } == ["A=1"])
+    let found: String
+    do {
+      found = try await ContainerPreparation(paths: PodPaths(root: "/"), api: api)
+        .variables(pod, pod.containers[0], addresses: [], podAddresses: ["10.0.0.2", "fd00::2"])
+        .map { "\($0.name)=\($0.value)" }.joined(separator: " ")
+    } catch { found = "\(error)" }
+    #expect(found == expected)
+  }
+
+  private static func pod(_ spec: String) throws -> PodManifest {
+    PodManifest(try Value(json: Array("{'spec':{\(spec)}}".replacing("'", with: "\"").utf8)))
+  }
+
+  @Test func `a sidecar is killed no sooner than its application, and a pod's limit bounds its volumes`() throws {
+    let pod = try Self.pod(
+      """
+      'initContainers':[{'name':'s','restartPolicy':'Always'}],'resources':{'limits':{'memory':'1Mi'}},
+      'containers':[{'name':'c','resources':{'requests':{'memory':'1Ti'}}}],
+      'volumes':[{'name':'v','emptyDir':{'medium':'Memory'}}]
+      """)
+    #expect(ContainerPreparation.resources(pod, pod.specification(of: "s")).oomScoreAdjustment == 3)
+    let volumes = PodVolumes(paths: PodPaths(root: "/"), api: ScriptedAPI(.null))
+    #expect(volumes.memoryVolumes(pod).first?.sizeBytes == 1_048_576)
   }
 
   @Test func `a pod's own services go before the API's, whatever its namespace is called`() {

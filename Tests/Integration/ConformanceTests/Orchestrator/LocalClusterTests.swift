@@ -31,7 +31,7 @@ struct LocalClusterTests {
     try cluster.eventually("its events are told") {
       let described = try cluster.kubectl("describe", "pod", first.name)
       return described.contains("Successfully assigned default/\(first.name)")
-        && described.contains("Started container")
+        && described.contains("Container started")
     }
 
     try cluster.readEveryWay(first.name)

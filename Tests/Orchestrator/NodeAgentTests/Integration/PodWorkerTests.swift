@@ -27,6 +27,8 @@ final class ScriptedAPI: PodAPI {
     var tokens = 0
     var changed: (@Sendable () -> Void)?
     var version = 1
+    /// Whether statuses get no answer.
+    var isSilent = false
   }
   let state: Mutex<State>
 
@@ -63,7 +65,8 @@ final class ScriptedAPI: PodAPI {
     state.withLock { $0.changed = references.isEmpty ? nil : changed }
   }
   func publish(_ status: Value, of pod: PodManifest) async throws -> Value? {
-    state.withLock { state in
+    while state.withLock({ $0.isSilent }) { try await Task.sleep(for: .milliseconds(10)) }
+    return state.withLock { state in
       if state.isDeleted { return nil }
       state.version += 1
       for member in status.members { state.pod["status"][member.key] = member.value }
@@ -279,7 +282,10 @@ struct PodWorkerTests {
 
       // The volume that both share lies on the node.
       let shared = fixture.root + "/agent/pods/uid-whole/volumes/shared/die"
+      api.state.withLock { $0.isSilent = true }
       try Disk.write([], to: shared)
+      try await wait("a restart without the API", seconds: 9) { api.events.count { $0 == "Started" } == 3 }
+      api.state.withLock { $0.isSilent = false }
       try await wait("restart") {
         api.pod["status"]["containerStatuses"][0]["restartCount"].int == 1
           && !api.pod["status"]["containerStatuses"][0]["state"]["running"].isNull
@@ -290,7 +296,7 @@ struct PodWorkerTests {
 
       let marked = api.change { pod in
         pod["metadata"]["deletionTimestamp"] = Value(Timestamp.wallClock())
-        pod["metadata"]["deletionGracePeriodSeconds"] = 5
+        pod["metadata"]["deletionGracePeriodSeconds"] = 0
       }
       await worker.update(marked)
       try await wait("deletion") { api.state.withLock { $0.isDeleted } }
@@ -630,18 +636,21 @@ extension PodWorkerTests {
       manifest(
         "hooked",
         [
-          "terminationGracePeriodSeconds": 0, "restartPolicy": "Never",
+          "terminationGracePeriodSeconds": 0, "restartPolicy": "Never", "volumes": [["name": "v", "emptyDir": [:]]],
           "containers": [
             [
               "name": "main", "image": "busybox", "imagePullPolicy": "IfNotPresent",
-              "command": ["sleep", "1000"],
+              "command": ["sleep", "1000"], "volumeMounts": [["name": "v", "mountPath": "/v"]],
               "lifecycle": ["postStart": ["exec": ["command": ["false"]]]],
             ]
           ],
         ]))
     try await run(api, fixture) { worker in
+      let scratch = fixture.root + "/agent/pods/uid-hooked/volumes/v"
+      try await wait("the volume") { Disk.exists(scratch) }
       try await wait("ended") { api.pod["status"]["phase"].string == "Failed" }
       #expect(api.events.contains("FailedPostStartHook"))
+      try await wait("the volume's removal") { !Disk.exists(scratch) }
     }
   }
 
@@ -681,7 +690,7 @@ extension PodWorkerTests {
               "name": "c", "image": "busybox", "imagePullPolicy": "IfNotPresent",
               "resources": ["limits": ["memory": "64Mi"]],
               "command": [
-                "sh", "-c", "echo $KUBERNETES_SERVICE_HOST $MY_APP_PORT_80_TCP; sleep 1000",
+                "sh", "-c", "echo $KUBERNETES_SERVICE_HOST $MY_APP_PORT_80_TCP; trap exit TERM; sleep 1000 & wait",
               ],
               "volumeMounts": [["name": "all", "mountPath": "/all"]],
             ]

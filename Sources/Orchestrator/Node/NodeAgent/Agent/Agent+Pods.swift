@@ -79,7 +79,7 @@ extension Agent {
     guard let path = settings.manifestPath else { return nil }
     var environment = environment
     environment.api = mirrors
-    environment.admission = PodAdmission(sysctls: settings.sysctls)
+    environment.admission = environment.admission?.forStaticPods()
     let pods = StaticPods(
       path: path, nodeName: settings.nodeName, interval: settings.manifestInterval,
       mirrors: mirrors, logger: logger,

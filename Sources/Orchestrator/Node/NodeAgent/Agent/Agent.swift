@@ -135,6 +135,8 @@ public final class Agent: Sendable {
   /// Why this machine can start no pod; nil while it can.
   let machineProblem: Mutex<String?> = Mutex(nil)
   let workers = Mutex<[String: Running]>([:])
+  /// The UIDs of the pods that admission preempts, each once.
+  private let victims: AsyncStream<String>
 
   var podWorkers: [PodWorker] { workers.withLock { $0.values.map(\.worker) } }
 
@@ -190,6 +192,8 @@ public final class Agent: Sendable {
       nodeName: settings.nodeName, root: settings.kubeletDirectory, records: paths.mountRecords,
       resolve: settings.rootDirectory.resolve, client: client, events: recorder, logger: logger)
     mirrors = MirrorPods(client: client, base: api, nodeName: settings.nodeName, paths: paths)
+    let (victims, preemptions) = AsyncStream.makeStream(of: String.self)
+    self.victims = victims
     environment = PodWorker.Environment(
       runtime: runtime, api: api, paths: paths, addresses: settings.addresses,
       podCIDRs: runtime.network?.settings.blocks ?? runtime.settings.serviceBlocks,
@@ -202,7 +206,8 @@ public final class Agent: Sendable {
         node: {
           await devices.hidingResources(of: try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0))
         },
-        pods: { pods.unordered(index: Self.unfinished, "") }, pressure: pressure),
+        pods: { pods.unordered(index: Self.unfinished, "") }, pressure: pressure,
+        preempt: { preemptions.yield($0.uid) }),
       devices: devices,
       reservation: settings.registration.reservation, logger: logger,
       pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,
@@ -323,13 +328,18 @@ public final class Agent: Sendable {
     let pods: Informer = pods
     let staticPods = makeStaticPods()
     pods.addHandler { [weak self] change in self?.podChanged(change) }
-    // Not one of the group: without an API server it would wait for ever, and keep the agent from ending.
-    Task { [weak self] in
-      await pods.waitUntilSynced()
-      let own = await staticPods?.uids() ?? []
-      self?.removeStrangers(known: own.union(pods.list().compactMap(Agent.workerUID)))
-    }
     try await withThrowingDiscardingTaskGroup { group in
+      group.addTask {
+        await pods.waitUntilSynced()
+        // Cancellation ends both waits early, and pods that are not known yet would look like leftovers.
+        guard !Task.isCancelled, let own: Set<String> = try? await staticPods?.uids() ?? [] else { return }
+        self.removeStrangers(known: own.union(pods.list().compactMap(Agent.workerUID)))
+      }
+      group.addTask {
+        // A victim from the first list has its worker only when the handlers have had that list.
+        await pods.waitUntilSynced()
+        for await uid in self.victims { await self.workers.withLock { $0[uid]?.worker }?.preempt() }
+      }
       group.addTask { try await self.keepNode(port: port) }
       group.addTask { await self.keepLease() }
       group.addTask { await EvictionManager(agent: self).run() }

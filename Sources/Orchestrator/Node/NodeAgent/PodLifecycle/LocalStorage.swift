@@ -43,7 +43,7 @@ enum LocalStorage {
     }
     for container in pod.object["spec"]["containers"].elements {
       guard let name = container["name"].string,
-        let limit = container["resources"]["limits"][resource].quantity,
+        let limit = container["resources"]["limits"][resource].quantity, !limit.isZero,
         let used = usage.containers[name], used > limit.value
       else { continue }
       return "Container \(name) exceeded its local ephemeral storage limit \"\(limit)\". "

@@ -41,17 +41,20 @@ extension PodLifecycle {
       switch latest?.state {
       case .running:
         if let latest {
-          if container.isSidecar { stopIfDue(container, latest, &plan) }
+          if container.isSidecar { supervise(container, latest, &plan) }
           resize(container, latest, &plan)
         }
-        // A sidecar lets the next one begin once its startup probe has succeeded.
-        if !container.isSidecar || latest.map({ !probes.isStarted($0.id) }) ?? false {
+        // A sidecar lets the next one begin once its postStart hook and its startup probe have succeeded.
+        if !container.isSidecar || awaitsPostStart(container, plan) || latest.map({ probes.isStarted($0.id) }) == false
+        {
           initIsDone = index < reached
         }
-      case .exited(let exit) where !container.isSidecar && exit.code == 0 && plan.sandbox != nil:
+      case .exited(let exit) where !container.isSidecar && exit.completesInitialization && plan.sandbox != nil:
         break
       case .exited(let exit) where container.restartPolicy == .never && container.action(after: exit.code) == nil:
-        if exit.code != 0 {
+        // After a success the sandbox is lost. A pod in which nothing restarts must not initialize twice.
+        let runsOnce: Bool = pod.containers.allSatisfy { $0.restartPolicy == .never && $0.restartRules.isEmpty }
+        if !exit.completesInitialization || runsOnce {
           plan.isFinal = true
           return wind(down: &plan)
         }
@@ -67,7 +70,7 @@ extension PodLifecycle {
     if initIsDone {
       for container in pod.containers where !isFinished(container, plan) {
         if let latest = plan.latest(container), case .running = latest.state {
-          stopIfDue(container, latest, &plan)
+          supervise(container, latest, &plan)
           resize(container, latest, &plan)
         } else if let next = next(container, &plan, isInit: false) {
           startable.append(next)
@@ -96,10 +99,7 @@ extension PodLifecycle {
       }
       self.attempt(.createSandbox(attempt: attempt), sandboxFailure, &plan)
     } else {
-      for (container, attempt, step) in startable {
-        if let latest = plan.latest(container), outdated.contains(latest.id) || probes.failedProbe(latest.id) != nil {
-          plan.isReplacing = true
-        }
+      for (container, attempt, step) in startable where !waitsForItsTurn(container, plan) {
         plan.act(.startContainer(container, attempt: attempt, backOffStep: step))
       }
     }
@@ -150,7 +150,7 @@ extension PodLifecycle {
     _ container: PodManifest.Container, _ plan: inout Plan, isInit: Bool
   ) -> (container: PodManifest.Container, attempt: Int, step: Int)? {
     plan.waiting[container.name] = (plan.waitingReason, "")
-    let failure = failures[container.name]
+    let failure = lastFailure(of: container, plan)
     if let failure, !failure.isWaiting(at: plan.now) {
       // Until the next try has an outcome, that of the last one stays to be seen.
       let shown = plan.pod.recordedStatus(container.name)["state"]["waiting"]
@@ -193,23 +193,33 @@ extension PodLifecycle {
       let hasRecovered =
         exit.startedAt.map { exit.finishedAt.since($0) >= .seconds(Limits.recoverySeconds) }
         ?? false
+      let isResized: Bool = latest.resources.map { $0 != allocation?.containers[container.name] ?? $0 } ?? false
       // One that ended well was not in trouble; in a lost sandbox, or to be resized, it wasn't its own fault; and
-      // another image may put right what was wrong.
+      // another image or other resources may put right what was wrong.
       let isInnocent =
         !plan.isInCurrentSandbox(latest) || resizeRestarts.contains(latest.id)
-        || latest.imageReference != container.image
+        || latest.imageReference != container.image || isResized
         || plan.isSuperseded(latest) && container.action(after: exit.code) == nil
       let step = hasRecovered || isInnocent ? 0 : latest.backOffStep
       if exit.finishedAt > plan.now, futureEnds[latest.id] == nil { futureEnds[latest.id] = plan.now }
       let end = min(exit.finishedAt, futureEnds[latest.id] ?? exit.finishedAt)
       let backOff: Duration = min(.seconds(Self.backOffSeconds(step: step)), node.longestRestartDelay)
       let startAt = end.adding(backOff)
-      if plan.now < startAt {
+      // For a container that a probe has ended, the time since the attempt before counts as waited.
+      let hasFailedProbe: Bool = probes.failedProbe(latest.id) != nil
+      let earlierEnd: Timestamp? = plan.attempts[container.name]?.dropFirst().first?.exit?.finishedAt
+      let hasWaited: Bool = hasFailedProbe && earlierEnd.map { end.since($0) >= backOff } ?? true
+      if plan.now < startAt, !hasWaited {
         plan.wake(at: startAt)
         let delay = Self.text(backOff)
         let message =
           "back-off \(delay) restarting failed container=\(container.name) pod=\(plan.pod.name)_\(plan.pod.namespace)(\(plan.pod.uid))"
         plan.waiting[container.name] = ("CrashLoopBackOff", message)
+        let errorEnd: Timestamp = end.adding(.seconds(Limits.imageErrorSeconds))
+        if plan.now < errorEnd, let error = startError(of: latest) {
+          plan.waiting[container.name] = error
+          plan.wake(at: errorEnd)
+        }
         if announcedBackOffs[container.name] != latest.attempt {
           announcedBackOffs[container.name] = latest.attempt
           plan.announce(
@@ -220,7 +230,9 @@ extension PodLifecycle {
         return nil
       }
       // It starts at once: until then its end is what there is to say, unless a start has failed since.
-      if failure == nil, !plan.isSuperseded(latest) { plan.waiting[container.name] = nil }
+      // An end that the agent caused shows only as the last state, or clients would take it for the container's own.
+      let isReplaced: Bool = hasFailedProbe || outdated.contains(latest.id) || resizeRestarts.contains(latest.id)
+      if failure == nil, !isReplaced, !plan.isSuperseded(latest) { plan.waiting[container.name] = nil }
       return (container, latest.attempt + 1, step + 1)
     }
   }

@@ -4,11 +4,16 @@ import Primitives
 
 /// How containers and pods end: by deletion, by their own end, by a failed probe.
 extension PodLifecycle {
+  /// How long the containers of a pod that ends get to stop.
+  func graceSeconds(of pod: PodManifest) -> Int64 {
+    [pod.deletionGraceSeconds, eviction?.graceSeconds].compactMap(\.self).min() ?? pod.graceSeconds
+  }
+
   /// The API wants the pod gone: stop its containers, then remove everything, the object last.
   mutating func terminate(_ plan: inout Plan) {
     plan.isFinal = true
     let running = plan.running
-    stop(running, grace: plan.pod.deletionGraceSeconds ?? 0, &plan)
+    stop(running, grace: graceSeconds(of: plan.pod), &plan)
     guard running.isEmpty else { return }
     for sandbox in plan.sandboxes { plan.act(.removeSandbox(sandbox.id)) }
     guard plan.sandboxes.isEmpty else { return }
@@ -22,9 +27,8 @@ extension PodLifecycle {
   /// The pod has come to its end but stays in the API: nothing may run, and its network is free, but
   /// what its containers left (records, logs) stays to be seen.
   mutating func wind(down plan: inout Plan) {
-    let running = plan.running
-    stop(running, grace: eviction?.graceSeconds ?? plan.pod.graceSeconds, &plan)
-    guard running.isEmpty else { return }
+    stop(plan.running, grace: graceSeconds(of: plan.pod), &plan)
+    guard plan.running.isEmpty else { return }
     for sandbox in plan.sandboxes where sandbox.isReady { plan.act(.stopSandbox(sandbox.id)) }
   }
 
@@ -35,8 +39,11 @@ extension PodLifecycle {
   /// their turn; once it is over nobody waits any longer.
   mutating func stop(_ running: [ContainerStatus], grace: Int64, _ plan: inout Plan) {
     guard !running.isEmpty else { return }
+    // Even without a grace period the preStop hooks get a second.
+    let grace: Int64 = max(1, grace)
     // A second deletion may leave less time.
-    let isHurried = ending.map { grace < $0.graceSeconds } ?? false
+    let isHurried: Bool =
+      ending.map { grace < $0.graceSeconds && plan.now.since($0.since) < .seconds($0.graceSeconds - grace) } ?? false
     // What has been asked to stop for another reason may have got more time, too.
     let isFirst = self.ending == nil
     let fresh = (since: plan.now, graceSeconds: grace)
@@ -49,7 +56,9 @@ extension PodLifecycle {
     let isOver = plan.now >= end
 
     let sidecars = plan.pod.initContainers.filter(\.isSidecar).map(\.name)
-    let others = running.filter { !sidecars.contains($0.name) }
+    // A debugger's shell ignores SIGTERM, and would use up the sidecars' time.
+    let ignored: [String] = sidecars + plan.pod.ephemeralContainers.map(\.name)
+    let others = running.filter { !ignored.contains($0.name) }
     let last = sidecars.last { name in running.contains { $0.name == name } }
     for container in running {
       let isSidecar = sidecars.contains(container.name)
@@ -72,13 +81,14 @@ extension PodLifecycle {
   }
 
   mutating func followProbes(_ plan: Plan) {
-    for container in plan.pod.initContainers + plan.pod.containers {
+    for container in plan.pod.initContainers + plan.pod.containers where !awaitsPostStart(container, plan) {
       guard let latest = plan.latest(container), case .running = latest.state else { continue }
       probes.follow(
         latest.id, container.probes, recorded: plan.pod.recordedStatus(container.name))
     }
     let known = Set(plan.sandboxes.flatMap(\.containers).map(\.id))
     probes.keep(only: known)
+    postStartResults = postStartResults.filter { known.contains($0.key) }
     outdated.formIntersection(known)
     preparations = preparations.filter { known.contains($0.key) }
   }
@@ -90,27 +100,30 @@ extension PodLifecycle {
     probes.record(kind, of: id, name: name, outcome)
   }
 
-  /// Ends a running container whose liveness or startup probe has failed, or whose image isn't what the manifest
-  /// names any more. The latter starts again whatever the restart policy.
-  mutating func stopIfDue(
-    _ container: PodManifest.Container, _ latest: ContainerStatus, _ plan: inout Plan
-  ) {
+  /// Runs a running container's postStart hook. Ends the container if that hook or its liveness or startup probe has
+  /// failed, or if the manifest names another image; in the last case it starts again whatever the restart policy.
+  mutating func supervise(_ container: PodManifest.Container, _ latest: ContainerStatus, _ plan: inout Plan) {
     guard !latest.isStopping else { return }
+    func sentence(_ cause: String, restarts: Bool) -> String {
+      container.isSidecar
+        ? "Init container \(container.name) \(cause)"
+        : "Container \(container.name) \(cause)\(restarts ? ", will be restarted" : "")"
+    }
+    var grace: Int64 = plan.pod.graceSeconds
+    let message: String
     if latest.imageReference != container.image {
       outdated.insert(latest.id)
-      plan.act(
-        .stopContainer(
-          latest.id, name: container.name, graceSeconds: plan.pod.graceSeconds,
-          message: "Container \(container.name) definition changed, will be restarted"))
+      message = sentence("definition changed", restarts: true)
+    } else if awaitsPostStart(container, plan) {
+      if postStartResults[latest.id] == nil { return plan.act(.runPostStart(latest.id, name: container.name)) }
+      message = "FailedPostStartHook"
+    } else if let (kind, settings) = probes.failedProbe(latest.id) {
+      grace = settings.graceSeconds ?? grace
+      message = sentence("failed \(kind.rawValue) probe", restarts: container.restartPolicy != .never)
+    } else {
       return
     }
-    guard let (kind, settings) = probes.failedProbe(latest.id) else { return }
-    let consequence = container.restartPolicy == .never ? "" : ", will be restarted"
-    plan.act(
-      .stopContainer(
-        latest.id, name: container.name,
-        graceSeconds: settings.graceSeconds ?? plan.pod.graceSeconds,
-        message: "Container \(container.name) failed \(kind.rawValue) probe\(consequence)"))
+    plan.act(.stopContainer(latest.id, name: container.name, graceSeconds: grace, message: message))
   }
 
   /// Removes attempts and lost sandboxes that nothing needs any more.

@@ -17,9 +17,6 @@ extension PodLifecycle {
     /// The pod will never start another container.
     var isFinal = false
     var hasInitialized = false
-    /// A container that the agent itself has ended is started again at once. Its end isn't told, since clients
-    /// would take it for the container's own; the status after the start has it as the last state.
-    var isReplacing = false
     /// How often a rule has restarted all containers.
     var round: Int = 0
     /// The container whose exit began this round; nil once the round has a container.

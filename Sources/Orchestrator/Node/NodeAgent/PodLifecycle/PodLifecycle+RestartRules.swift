@@ -56,6 +56,8 @@ extension PodLifecycle.Plan {
 }
 
 extension PodManifest.Container {
+  var mayRestartAll: Bool { restartRules.contains { $0["action"] == "RestartAllContainers" } }
+
   /// The action of the first rule that matches an exit code.
   func action(after code: Int) -> String? {
     restartRules.first { rule in

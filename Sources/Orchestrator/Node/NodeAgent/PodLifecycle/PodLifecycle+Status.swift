@@ -6,8 +6,8 @@ extension PodLifecycle {
   func status(_ plan: Plan) -> Value {
     let pod = plan.pod
     let previous = pod.object["status"]
-    let initStatuses = pod.initContainers.map { containerStatus($0, plan, isInit: true) }
-    let statuses = pod.containers.map { containerStatus($0, plan, isInit: false) }
+    var initStatuses = pod.initContainers.map { containerStatus($0, plan, isInit: true) }
+    var statuses = pod.containers.map { containerStatus($0, plan, isInit: false) }
     var (phase, reason, message) = phase(plan, initStatuses, statuses)
     if phase == "Failed", reason == nil, plan.wasInterrupted {
       (reason, message) = ("Terminated", Plan.shutdownMessage)
@@ -22,6 +22,8 @@ extension PodLifecycle {
     var status: Value = ["phase": Value(phase)]
     status["observedGeneration"] = pod.object["metadata"]["generation"]
     status["conditions"] = conditions(plan, phase, initStatuses, statuses)
+    let hasEnded: Bool = ["Succeeded", "Failed"].contains(phase) && plan.running.isEmpty
+    if hasEnded { Self.endWaitingContainers(&initStatuses, &statuses) }
     // Explicit nulls take earlier values away: the status is published as a merge patch.
     for (key, text) in [("reason", reason), ("message", message)] {
       if let text {
@@ -34,8 +36,10 @@ extension PodLifecycle {
       status["hostIP"] = Value(address)
       status["hostIPs"] = .array(node.addresses.map { ["ip": Value($0)] })
     }
-    let podAddresses = pod.usesHostNetwork ? node.addresses : plan.sandbox?.addresses ?? []
-    if let podAddress = podAddresses.first, plan.sandbox != nil {
+    // A short pod may end before any status with its address has reached the API.
+    let sandbox: SandboxStatus? = hasEnded ? plan.sandboxes.last : plan.sandbox
+    let podAddresses = pod.usesHostNetwork ? node.addresses : sandbox?.addresses ?? []
+    if let podAddress = podAddresses.first {
       status["podIP"] = Value(podAddress)
       status["podIPs"] = .array(podAddresses.map { ["ip": Value($0)] })
     } else if !previous["podIP"].isNull, !plan.isFinal {
@@ -44,10 +48,10 @@ extension PodLifecycle {
     }
     status["startTime"] = Value(plan.startTime)
     if !initStatuses.isEmpty { status["initContainerStatuses"] = .array(initStatuses) }
-    status["containerStatuses"] = .array(statuses)
+    status["containerStatuses"] = .array(statuses.sorted { $0["name"].string ?? "" < $1["name"].string ?? "" })
     if !pod.ephemeralContainers.isEmpty {
       status["ephemeralContainerStatuses"] = .array(
-        pod.ephemeralContainers.map { container in
+        pod.ephemeralContainers.sorted { $0.name < $1.name }.map { container in
           var own = containerStatus(container, plan, isInit: false)
           // Nothing waits for them, so they are never ready.
           own["ready"] = false
@@ -60,88 +64,6 @@ extension PodLifecycle {
     return status
   }
 
-  // MARK: Containers
-
-  private func containerStatus(
-    _ container: PodManifest.Container, _ plan: Plan, isInit: Bool
-  ) -> Value {
-    let attempts = plan.attempts[container.name] ?? []
-    let latest = attempts.first
-    var status: Value = ["name": Value(container.name)]
-    var isRunning = false
-    var last: ContainerStatus?
-    if let waiting = plan.waiting[container.name] {
-      status["state"]["waiting"]["reason"] = Value(waiting.reason)
-      if !waiting.message.isEmpty { status["state"]["waiting"]["message"] = Value(waiting.message) }
-      last = attempts.first { Self.hasExited($0) }
-    } else {
-      switch latest?.state {
-      case .running(let since):
-        isRunning = true
-        status["state"]["running"]["startedAt"] = Value(since)
-      case .exited:
-        if let latest { status["state"]["terminated"] = Self.terminated(latest) }
-      case .created, nil:
-        status["state"]["waiting"]["reason"] = Value(plan.waitingReason)
-      }
-      last = attempts.dropFirst().first { Self.hasExited($0) }
-    }
-    status["lastState"] = last.map { ["terminated": Self.terminated($0)] } ?? .object([:])
-    let hasSucceeded =
-      isInit && !container.isSidecar && latest.map { Self.exit($0)?.code == 0 && !plan.isSuperseded($0) } ?? false
-    let isReady = isRunning && shutdownGraceSeconds == nil && (latest.map { probes.isReady($0.id) } ?? false)
-    status["ready"] = Value(isReady && (!isInit || container.isSidecar) || hasSucceeded)
-    status["restartCount"] = Value(
-      latest?.attempt ?? plan.pod.recordedRestarts(container.name, isInit: isInit) ?? 0)
-    status["image"] = Value(latest?.imageReference ?? container.image)
-    status["imageID"] = Value(latest?.imageID ?? "")
-    // Where the node's records are gone, the last one that the API knows tells that there was one.
-    let recorded = plan.pod.recordedStatus(container.name)["containerID"].string ?? ""
-    if let latest {
-      status["containerID"] = Value(latest.qualifiedID)
-    } else if !recorded.isEmpty {
-      status["containerID"] = Value(recorded)
-    }
-    status["started"] = Value(isRunning && (latest.map { probes.isStarted($0.id) } ?? false))
-    if let user = latest?.user { status["user"] = user }
-    let mounts = plan.pod.specification(of: container.name)["volumeMounts"].elements
-    if latest != nil, !mounts.isEmpty { status["volumeMounts"] = .array(mounts.map(Self.mountStatus)) }
-    if let promised = allocation?.containers[container.name],
-      !promised.isEmpty || node.version.has(.inPlacePodLevelResourcesVerticalScaling),
-      !isInit || container.isSidecar || node.version.has(.inPlacePodVerticalScalingInitContainers)
-    {
-      status["allocatedResources"] = promised["requests"]
-      status["resources"] = promised
-      if isRunning, let held = latest?.resources { status["resources"] = held }
-    }
-    return status
-  }
-
-  private static func mountStatus(_ mount: Value) -> Value {
-    var status: Value = ["name": mount["name"], "mountPath": mount["mountPath"]]
-    if mount["readOnly"] == true {
-      status["readOnly"] = true
-      status["recursiveReadOnly"] = ContainerPreparation.isReadOnlyBelow(mount) ? "Enabled" : "Disabled"
-    }
-    return status
-  }
-
-  private static func exit(_ container: ContainerStatus) -> ContainerStatus.Exit? {
-    if case .exited(let exit) = container.state { exit } else { nil }
-  }
-
-  private static func hasExited(_ container: ContainerStatus) -> Bool { exit(container) != nil }
-
-  private static func terminated(_ container: ContainerStatus) -> Value {
-    guard let exit = exit(container) else { return .null }
-    var value: Value = ["exitCode": Value(exit.code), "reason": Value(exit.reason)]
-    if !exit.message.isEmpty { value["message"] = Value(exit.message) }
-    value["startedAt"] = Value(exit.startedAt ?? Timestamp(secondsSinceEpoch: 0))
-    value["finishedAt"] = Value(exit.finishedAt)
-    value["containerID"] = Value(container.qualifiedID)
-    return value
-  }
-
   // MARK: Phase
 
   /// Kubernetes' rules: Pending until every container has been started once, final once none will be
@@ -149,8 +71,8 @@ extension PodLifecycle {
   private func phase(
     _ plan: Plan, _ initStatuses: [Value], _ statuses: [Value]
   ) -> (phase: String, reason: String?, message: String?) {
-    if let eviction, !plan.pod.isDeleted, plan.running.isEmpty { return ("Failed", eviction.reason, eviction.message) }
-    if plan.isOverdue, !plan.pod.isDeleted, plan.running.isEmpty {
+    if let eviction, plan.running.isEmpty { return ("Failed", eviction.reason, eviction.message) }
+    if plan.isOverdue, plan.running.isEmpty {
       return ("Failed", Plan.deadlineReason, Plan.deadlineMessage)
     }
     if !plan.hasInitialized, plan.isFinal, !plan.pod.isDeleted, plan.running.isEmpty {
@@ -218,12 +140,14 @@ extension PodLifecycle {
     }
 
     let isFinal = phase == "Succeeded" || phase == "Failed"
-    let incomplete = initStatuses.filter { $0["ready"].bool != true }
+    let incomplete: [Value] = zip(plan.pod.initContainers, initStatuses)
+      .filter { $1[$0.isSidecar ? "started" : "ready"] != true }.map(\.1)
+    let staysInitialized: Bool = plan.round > 0 || isFinal || node.version.has(.restartAllContainersOnContainerExits)
     // Once one of the others has run the pod counts as initialized, whatever becomes of its sidecars.
     let hasBegun = statuses.contains { !$0["state"]["running"].isNull || !$0["state"]["terminated"].isNull }
     let isInitialized =
       phase == "Succeeded" || plan.hasInitialized || hasBegun || incomplete.isEmpty
-      || plan.round > 0 && known("Initialized")?["status"] == "True"
+      || staysInitialized && known("Initialized")?["status"] == "True"
     let sidecars = Set(plan.pod.initContainers.filter(\.isSidecar).map(\.name))
     let unready =
       (initStatuses.filter { sidecars.contains($0["name"].string ?? "") } + statuses)
@@ -231,7 +155,7 @@ extension PodLifecycle {
     let notReady: (reason: String, message: String?)? =
       switch phase {
       case "Succeeded": ("PodCompleted", nil)
-      case "Failed": ("PodFailed", nil)
+      case _ where phase == "Failed" || plan.isOverdue: ("PodFailed", nil)
       default:
         unready.isEmpty
           ? nil : ("ContainersNotReady", "containers with unready status: \(names(unready))")
@@ -242,10 +166,12 @@ extension PodLifecycle {
       ? nil
       : (
         "ReadinessGatesNotReady",
-        closedGates.map {
-          "corresponding condition of pod readiness gate \"\($0)\" is not \"True\"."
+        closedGates.map { gate in
+          (known(gate)?["status"].string).map {
+            "the status of pod readiness gate \"\(gate)\" is not \"True\", but \($0)"
+          } ?? "corresponding condition of pod readiness gate \"\(gate)\" does not exist."
         }
-        .joined(separator: " ")
+        .joined(separator: ", ")
       )
     let podNotReady = notReady ?? gates
 
@@ -262,15 +188,15 @@ extension PodLifecycle {
         "ContainersReady", notReady == nil, reason: notReady?.reason, message: notReady?.message),
     ]
     if phase == "Failed", eviction?.isDisruption != false,
-      let message = eviction?.message ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil)
+      let message = eviction?.disruption ?? (plan.wasInterrupted ? Plan.shutdownMessage : nil)
     {
       own.append(condition("DisruptionTarget", true, reason: "TerminationByKubelet", message: message))
     }
-    if let (container, exit) = plan.trigger, !plan.isFinal {
-      let message: String = "Container \(container.name) exited with code \(exit.code), triggering pod restart"
-      own.append(condition("AllContainersRestarting", true, reason: "ContainerExited", message: message))
-    } else if known("AllContainersRestarting") != nil {
-      own.append(condition("AllContainersRestarting", false))
+    if plan.trigger != nil, !plan.isFinal {
+      let message: String = "container exited with restart policy rule"
+      own.append(condition("AllContainersRestarting", true, reason: "RestartAllContainersStarted", message: message))
+    } else if (plan.pod.initContainers + plan.pod.containers).contains(where: \.mayRestartAll) {
+      own.append(condition("AllContainersRestarting", false, reason: isFinal ? notReady?.reason : nil))
     }
     if let pendingResize, !isFinal {
       own.append(

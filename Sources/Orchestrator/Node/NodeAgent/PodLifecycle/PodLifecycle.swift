@@ -28,8 +28,12 @@ import Primitives
 /// CrashLoopBackOff, and the decision asks to be called again at that moment. Attempt 2 has step 2: 20 s,
 /// and so on to 5 min. A container that ran for 10 min starts over at step 0.
 ///
+/// ## Slow actions
+/// A start, a postStart hook and the volumes may take long, so the shell decides again while they run. Each decision
+/// repeats such an action for as long as it is wanted, and the shell cancels one that a decision no longer has.
+///
 /// ## What is left out
-/// When a probe or a hook runs is the shell's affair; what their results mean is decided
+/// When a probe runs is the shell's affair; what its results mean is decided
 /// here, with ``ProbeTracker``.
 public struct PodLifecycle: Sendable {
   public enum Action: Sendable, Equatable {
@@ -37,6 +41,7 @@ public struct PodLifecycle: Sendable {
     case createSandbox(attempt: Int)
     /// Get the image, create the container, start it.
     case startContainer(PodManifest.Container, attempt: Int, backOffStep: Int)
+    case runPostStart(ContainerID, name: String)
     /// Run its preStop hook now: its turn to stop comes later, within `graceSeconds`.
     case prepareStop(ContainerID, name: String, graceSeconds: Int64)
     /// Run its preStop hook, unless that has been done; ask it to stop, kill it after the grace period; `message`
@@ -89,12 +94,14 @@ public struct PodLifecycle: Sendable {
     /// How many attempts of a container are kept: the present one and the one before, for its log and
     /// its last state.
     static let keptAttempts = 2
-    /// How long an image's failure shows as an error before it shows as a back-off, in seconds.
+    /// How long a failed pull or start shows as an error before it shows as a back-off, in seconds.
     static let imageErrorSeconds: Int64 = 5
     /// What the containers of an evicted pod get to stop, in seconds.
     static let evictionGraceSeconds: Int64 = 1
-    /// What a container gets at least to stop, in seconds, when others have used the grace period up.
+    /// What a container gets at least to stop, in seconds, however little is left of the grace period.
     static let leastGraceSeconds: Int64 = 2
+    /// The termination messages of a pod's containers share this many bytes in equal parts.
+    static let terminationMessageBytes: Int = 12 << 10
   }
 
   /// Something that failed without leaving a container behind, and when to try again.
@@ -133,6 +140,10 @@ public struct PodLifecycle: Sendable {
   /// When the agent first saw the pod, unless the API has it.
   private var startTime: Timestamp?
   var probes = ProbeTracker()
+  /// The names of the containers whose image or variables the shell is fetching.
+  var fetching: Set<String> = []
+  /// The postStart hooks that have ended.
+  var postStartResults: [ContainerID: HookResult] = [:]
   /// Containers whose preStop hook runs: they are being stopped, though the runtime doesn't know yet.
   var stopping: Set<ContainerID> = []
   /// Whether the preStop hook of a container that was prepared for its stop has ended.
@@ -203,6 +214,8 @@ public struct PodLifecycle: Sendable {
   public mutating func sandboxCreated() { sandboxFailure = nil }
 
   public mutating func volumesFailed(_ message: String, now: Timestamp) {
+    // The wait stops growing at about two minutes, as a kubelet's does.
+    if let count = volumeFailure?.count { volumeFailure?.count = min(count, 7) }
     volumeFailure = Self.failure(
       after: volumeFailure, "FailedMount", message, now, firstSeconds: 1)
   }
@@ -225,6 +238,13 @@ public struct PodLifecycle: Sendable {
     let message: String
     let graceSeconds: Int64
     let isDisruption: Bool
+
+    static let preemption: String = "Preempting"
+
+    /// The message of the condition `DisruptionTarget`.
+    var disruption: String {
+      reason == Self.preemption ? "Pod was preempted by Kubelet to accommodate a critical pod." : message
+    }
   }
 
   /// The pod has to go, for a reason of the node's.
@@ -291,14 +311,18 @@ public struct PodLifecycle: Sendable {
     noticeImages(pod)
     var sandboxes = sandboxes
     for sandbox in sandboxes.indices {
-      for index in sandboxes[sandbox].containers.indices
-      where stopping.contains(sandboxes[sandbox].containers[index].id) {
-        sandboxes[sandbox].containers[index].isStopping = true
+      for (index, container) in sandboxes[sandbox].containers.enumerated() {
+        if stopping.contains(container.id) { sandboxes[sandbox].containers[index].isStopping = true }
+        // The runtime may have failed to record an end that the API has, and the API refuses to take an end back.
+        if container.state == .created, let ended = pod.recordedEnd(of: container.name), ended.id == container.id {
+          sandboxes[sandbox].containers[index].state = ended.state
+        }
       }
     }
     var plan = Plan(pod, sandboxes, now: now, startTime: startTime ?? now, unrecorded: unrecorded)
     plan.findRound(ignoring: outdated.union(resizeRestarts))
     round = plan.round
+    followPostStartHooks(&plan)
     followProbes(plan)
     noteAllocation(of: pod, sandboxes)
     followResize(&plan)
@@ -306,8 +330,7 @@ public struct PodLifecycle: Sendable {
     if let limit = shutdownGraceSeconds, !plan.running.isEmpty || !pod.isDeleted {
       plan.isFinal = pod.isDeleted || plan.isOverdue || hasFinished || eviction != nil
       plan.hasInitialized = pod.containers.contains { plan.latest($0) != nil }
-      let own = pod.deletionGraceSeconds ?? eviction?.graceSeconds ?? pod.graceSeconds
-      stop(plan.running, grace: min(own, limit), &plan)
+      stop(plan.running, grace: min(graceSeconds(of: pod), limit), &plan)
     } else if pod.isDeleted {
       terminate(&plan)
     } else if plan.isOverdue || hasFinished || eviction != nil {
@@ -324,7 +347,7 @@ public struct PodLifecycle: Sendable {
     var decision = plan.decision
     // A pod without sandboxes that is on its way out has told its last status, if it ever came to one.
     let hasEnded = sandboxes.isEmpty && (pod.isDeleted || plan.isFinal) && hasFinished
-    if !hasEnded && !plan.isReplacing || pod.recordedPhase.isEmpty {
+    if !hasEnded || pod.recordedPhase.isEmpty {
       decision.status = status(plan)
     }
     return decision

@@ -77,7 +77,8 @@ public struct PodManifest: Sendable {
         let ports = container["ports"].elements
         var probes: [ProbeKind: ProbeSettings] = [:]
         for kind in ProbeKind.allCases {
-          probes[kind] = ProbeSettings(container["\(kind.rawValue)Probe"], ports: ports)
+          probes[kind] = ProbeSettings(
+            container["\(kind.rawValue)Probe"], ports: ports, variables: container["env"].elements)
         }
         return Container(
           name: container["name"].string ?? "", image: image,

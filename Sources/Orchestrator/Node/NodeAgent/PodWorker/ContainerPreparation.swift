@@ -12,28 +12,18 @@ struct ContainerPreparation: Sendable {
   var reservation: ResourceReservation = ResourceReservation()
   /// As in ``PodVolumes``.
   var pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
+  let objects: PodObjects = PodObjects()
 
   /// - Throws: ``PreparationError`` for what the pod's author must mend (`CreateContainerConfigError`).
   func configuration(
     _ pod: PodManifest, _ container: PodManifest.Container, image: Image, attempt: Int,
-    backOffStep: Int, addresses: [String], podAddresses: [String], volumeImages: [String: Image] = [:]
+    backOffStep: Int, environment: [(name: String, value: String)], volumeImages: [String: Image] = [:]
   ) async throws -> ContainerConfiguration {
     let spec = pod.specification(of: container.name)
     var configuration = ContainerConfiguration(
       name: container.name, image: image, imageReference: container.image)
     configuration.attempt = attempt
     configuration.backOffStep = backOffStep
-    // The status in the API lags behind the sandbox that the container is to run in.
-    var object = pod.object
-    if let address = podAddresses.first {
-      object["status"]["podIP"] = Value(address)
-      object["status"]["podIPs"] = .array(podAddresses.map { ["ip": Value($0)] })
-    }
-    if let address = addresses.first {
-      object["status"]["hostIP"] = Value(address)
-      object["status"]["hostIPs"] = .array(addresses.map { ["ip": Value($0)] })
-    }
-    let environment = try await environment(pod, spec, object)
     configuration.environment = environment
     func expanded(_ key: String) -> [String]? {
       spec[key].array.map { $0.compactMap(\.string).map { Self.expand($0, environment) } }
@@ -66,12 +56,23 @@ struct ContainerPreparation: Sendable {
 
   // MARK: Environment
 
-  private func environment(
-    _ pod: PodManifest, _ spec: Value, _ object: Value
+  func variables(
+    _ pod: PodManifest, _ container: PodManifest.Container, addresses: [String], podAddresses: [String]
   ) async throws -> [(name: String, value: String)] {
+    let spec: Value = pod.specification(of: container.name)
+    // The status in the API lags behind the sandbox that the container is to run in.
+    var object = pod.object
+    if let address = podAddresses.first {
+      object["status"]["podIP"] = Value(address)
+      object["status"]["podIPs"] = .array(podAddresses.map { ["ip": Value($0)] })
+    }
+    if let address = addresses.first {
+      object["status"]["hostIP"] = Value(address)
+      object["status"]["hostIPs"] = .array(addresses.map { ["ip": Value($0)] })
+    }
     var environment: [(name: String, value: String)] = []
     var positions: [String: Int] = [:]
-    var objects: EnvironmentSources = EnvironmentSources(api: api, namespace: pod.namespace)
+    var objects: EnvironmentSources = EnvironmentSources(self.objects, api: api, namespace: pod.namespace)
     func put(_ name: String, _ value: String) {
       if let index = positions[name] {
         environment[index].value = value
@@ -346,8 +347,14 @@ struct ContainerPreparation: Sendable {
         0,
         (result.podSpecification["requests"]["memory"].quantity?.value ?? 0)
           - PodView(pod.object).containerRequests["memory"].value)
+      var own: Int64 = requests["memory"].quantity?.value ?? 0
+      // A sidecar must not go before all the containers that it serves.
+      if pod.container(spec["name"].string ?? "")?.isSidecar == true {
+        let served: [Value] = PodView(pod.object).containers
+        own = max(own, served.map { $0["resources"]["requests"]["memory"].quantity?.value ?? 0 }.min() ?? 0)
+      }
       let request: Int64 =
-        min(max(0, requests["memory"].quantity?.value ?? 0), memory)
+        min(max(0, own), memory)
         + min(spare, memory) / Int64(max(1, pod.containers.count + pod.initContainers.count))
       let share = Int64((Int128(request) * 1_000 / Int128(memory)))
       result.oomScoreAdjustment = min(max(1_000 - share, 3), 999)

@@ -3,21 +3,21 @@ import KubeAPI
 /// The ConfigMaps and Secrets behind one container's variables. Each is read once, so that the container sees one
 /// version of it: a user name and a password must belong together.
 struct EnvironmentSources {
+  private let objects: PodObjects
   private let api: any PodAPI
   private let namespace: String
   /// An entry is nil for an object that doesn't exist.
   private var known: [ObjectReference: [String: String]?] = [:]
 
-  init(api: any PodAPI, namespace: String) { (self.api, self.namespace) = (api, namespace) }
+  init(_ objects: PodObjects, api: any PodAPI, namespace: String) {
+    (self.objects, self.api, self.namespace) = (objects, api, namespace)
+  }
 
   /// The object's values by key; nil if there is no such object.
   mutating func read(_ kind: ObjectReference.Kind, _ name: String) async throws -> [String: String]? {
     let reference: ObjectReference = ObjectReference(kind, namespace: namespace, name: name)
     if let values = known[reference] { return values }
-    var object: Value? =
-      kind == .secret
-      ? try await api.secret(namespace: namespace, name: name)
-      : try await api.configMap(namespace: namespace, name: name)
+    var object: Value? = try await objects.read(reference, from: api)
     // Variables are text, so a ConfigMap's `binaryData` is for volumes alone.
     object?.remove("binaryData")
     let values: [String: String]? = object.map { object in

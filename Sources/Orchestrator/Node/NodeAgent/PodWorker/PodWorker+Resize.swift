@@ -12,17 +12,21 @@ extension PodWorker {
     guard !isGone, !pod.isDeleted, !["Succeeded", "Failed"].contains(pod.recordedPhase),
       lifecycle.wantsResize(pod, environment.runtime.pods(uid: pod.uid))
     else { return nil }
+    await runInBackground(.resize) { await $0.askForResize() }
+    return Timestamp.wallClock().adding(lifecycle.pendingResize == nil ? Limits.retry : Limits.resizeInterval)
+  }
+
+  private func askForResize() async {
     // A newer object may come meanwhile; it is asked for next.
     let asking = pod
     do {
       let verdict = try await environment.admission?.resize(of: asking) ?? .granted
       if let announcement = lifecycle.resizeJudged(verdict, of: asking) { announce(announcement) }
-      return verdict == .granted ? nil : Timestamp.wallClock().adding(Limits.resizeInterval)
+      if verdict == .granted { hasStaleVolumes = true }
     } catch {
       environment.logger.debug(
         "pod {namespace}/{pod}: not resized yet: {error}",
         metadata: ["namespace": "\(pod.namespace)", "pod": "\(pod.name)", "error": "\(error)"])
-      return Timestamp.wallClock().adding(Limits.retry)
     }
   }
 

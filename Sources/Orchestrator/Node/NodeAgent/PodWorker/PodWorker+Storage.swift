@@ -7,12 +7,15 @@ import Linux
 extension PodWorker {
   /// Looks at what the pod has written, if that is due. Returns when to look again; nil for a pod without limits.
   func checkStorage() async -> Timestamp? {
-    guard lifecycle.eviction == nil, !isGone, !pod.isDeleted, !["Succeeded", "Failed"].contains(pod.recordedPhase),
-      LocalStorage.isLimited(pod)
-    else { return nil }
+    guard LocalStorage.isLimited(pod), canBeEvicted, !isCritical else { return nil }
     let now = Timestamp.wallClock()
     if let due = storageCheck, due > now, due.since(now) <= Limits.storageInterval { return due }
     storageCheck = now.adding(Limits.storageInterval)
+    await runInBackground(.storage) { await $0.enforceStorageLimits() }
+    return storageCheck
+  }
+
+  private func enforceStorageLimits() async {
     let runtime = environment.runtime
     var volumes: [String: [String]] = [:]
     for name in LocalStorage.volumes(of: pod) { volumes[name] = [environment.paths.volume(pod.uid, name)] }
@@ -20,30 +23,51 @@ extension PodWorker {
     let usage = try? await Disk.onThread { [volumes] in
       func bytes(_ paths: [String]) -> Int64 { paths.reduce(0) { $0 + Disk.usage(of: $1) } }
       var used: [String: Int64] = [:]
-      for container in containers {
-        let log = runtime.logPath(container.id).map { Disk.usage(of: $0) } ?? 0
-        used[container.name, default: 0] += log + (runtime.writtenSize(container.id)?.bytes ?? 0)
+      for container in containers where container.exit == nil {
+        used[container.name, default: 0] += runtime.diskUsage(of: container.id).bytes
       }
       return LocalStorage.Usage(volumes: volumes.mapValues(bytes), containers: used)
     }
-    if let usage, let objection = LocalStorage.objection(to: pod, usage) {
+    if let usage, canBeEvicted, let objection = LocalStorage.objection(to: pod, usage) {
       evict(objection, graceSeconds: PodLifecycle.Limits.evictionGraceSeconds, isDisruption: false)
     }
-    return storageCheck
   }
 
-  /// Whether its eviction would free anything.
+  /// Whether its eviction would free anything. A pod that is stopping can still be hurried.
   var canBeEvicted: Bool {
-    lifecycle.eviction == nil && !isGone && !pod.isDeleted && !PodView(pod.object).isFinished
-      && environment.runtime.pods(uid: pod.uid).contains(where: \.isReady)
+    let sandboxes: [SandboxStatus] = environment.runtime.pods(uid: pod.uid)
+    guard pod.isDeleted || lifecycle.eviction != nil else {
+      return !PodView(pod.object).isFinished && sandboxes.contains(where: \.isReady)
+    }
+    return lifecycle.graceSeconds(of: pod) > PodLifecycle.Limits.evictionGraceSeconds
+      && sandboxes.contains(where: \.hasRunningContainers)
+  }
+
+  /// Ends the pod as failed, with its own grace period, to make room for a critical pod.
+  func preempt() {
+    guard lifecycle.eviction == nil, !pod.isDeleted, !PodView(pod.object).isFinished else { return }
+    let message: String = "Preempted in order to admit critical pod"
+    announce(PodLifecycle.Eviction.preemption, message, isWarning: true)
+    lifecycle.evicted(message, reason: PodLifecycle.Eviction.preemption, graceSeconds: pod.graceSeconds)
+    poke()
   }
 
   /// Ends the pod as failed. A second call may shorten the time.
   func evict(_ message: String, graceSeconds: Int64, isDisruption: Bool = true) {
     if lifecycle.eviction == nil { announce("Evicted", message, isWarning: true) }
     lifecycle.evicted(message, graceSeconds: graceSeconds, isDisruption: isDisruption)
-    cancelStart()
     poke()
+  }
+
+  /// Frees the disk once the API has the pod's final phase. The object and the logs may stay for weeks.
+  func removeScratchSpaceIfEnded() async {
+    guard !hasRemovedScratchSpace, !pod.isDeleted, kubeletFolder == .removed, !LocalStorage.volumes(of: pod).isEmpty,
+      background[.volumes] == nil
+    else { return }
+    await runInBackground(.storage) { worker in
+      worker.hasRemovedScratchSpace = true
+      _ = try? await worker.removeEmptyDirectoriesIfEnded()
+    }
   }
 
   /// Removes the emptyDir volumes of a pod that will never run again. Returns how many there were.

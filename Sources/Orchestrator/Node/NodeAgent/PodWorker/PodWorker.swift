@@ -2,7 +2,6 @@ import ClusterDNS
 import CommonKinds
 import Containers
 import Devices
-import HTTP1Client
 import HostEnvironment
 import Images
 import KubeAPI
@@ -15,11 +14,11 @@ import VolumeMounts
 /// Runs one pod: the shell around ``PodLifecycle``.
 ///
 /// One task per pod, which looks, decides, publishes, acts, and waits for the next news: a newer object
-/// from the API, an event of the runtime, or the time the decision asked for. Everything a pod does happens
-/// in this one order, so there are no locks and no two actions at once.
+/// from the API, an event of the runtime, or the time the decision asked for. Only this loop creates and
+/// removes containers, so there are no locks. Whatever may take long runs beside it, as ``Work``.
 actor PodWorker {
   struct Environment: Sendable {
-    let runtime: any ContainerRuntime
+    let runtime: any NodeRuntime
     var api: any PodAPI
     let paths: PodPaths
     let addresses: [String]
@@ -50,7 +49,11 @@ actor PodWorker {
   enum Limits {
     /// How long after a failed call to the API or the runtime the next try comes.
     static let retry: Duration = .seconds(1)
-    /// How long the pod's containers wait for the API to take a status.
+    /// How long the loop waits for work before it leaves that to the background.
+    static let backgroundWait: Duration = .milliseconds(500)
+    /// How often the node's images are searched for one whose pull is in back-off.
+    static let imageInterval: Duration = .seconds(10)
+    /// How long the API gets to take a status.
     static let publication: Duration = .seconds(10)
     /// The same while the node shuts down: the other machines may be off already.
     static let shutdownPublication: Duration = .seconds(1)
@@ -78,14 +81,18 @@ actor PodWorker {
   let preparation: ContainerPreparation
   let handlers: HandlerRunner
   var probes: ProbeRunner?
-  /// A postStart hook that runs; the pod's deletion ends it.
-  var postStartHook: Task<Void, any Error>?
-  /// An image that a container waits for; the same ends the waiting.
-  var imagePull: Task<Image, any Error>?
+  /// A cancelled task stays here until it has ended.
+  var background: [Work: Task<Void, Never>] = [:]
+  /// The work that the loop is waiting for.
+  var awaitedWork: Work?
+  /// The starts that are under way, by container name.
+  var starts: [String: Start] = [:]
+  var nextImageLookup: MonotonicTime?
   /// The images of `image` volumes, by volume name: all containers see the same files, even if the tag moves.
   var volumeImages: [String: Image] = [:]
-  /// Containers whose preStop hook runs.
-  var stops: [ContainerID: Task<Void, Never>] = [:]
+  /// A hook stays here after its end, so that it runs once for a container.
+  var preStopHooks: [ContainerID: Task<Void, Never>] = [:]
+  var hasRemovedScratchSpace: Bool = false
   /// When to look next at what the pod has written.
   var storageCheck: Timestamp?
   /// Set when the content of a volume may have changed.
@@ -95,9 +102,11 @@ actor PodWorker {
   /// Nil until this agent has seen to the folder.
   var kubeletFolder: KubeletFolderState?
   /// The status that was published last, and what the API made of it.
-  private var lastPublication: (given: Value, stored: Value)?
+  var lastPublication: (given: Value, stored: Value)?
+  /// When the last publication failed; nil if it succeeded.
+  var failedPublication: MonotonicTime?
   /// Whether the object's status may not be the API's.
-  private var mustPublish: Bool
+  var mustPublish: Bool
   /// How often the containers' probes have had which result, by the labels of `prober_probe_total`.
   var probeCounts: [String: Int] = [:]
   private let signals: AsyncStream<Void>
@@ -138,12 +147,11 @@ actor PodWorker {
     // One from before the deletion, which was overtaken on its way here.
     if isGone { return }
     adopt(object, at: revision)
-    if pod.isDeleted { cancelStart() }
     poke()
   }
 
   /// Takes over an object from the API, unless a newer one has come before, and sees to what depends on it.
-  private func adopt(_ object: Value, at revision: Int64? = nil) {
+  func adopt(_ object: Value, at revision: Int64? = nil) {
     let told = max(Self.version(object), revision.flatMap { UInt64(exactly: $0) } ?? 0)
     guard told >= Self.version(pod.object) else { return }
     let before = pod.object
@@ -167,40 +175,26 @@ actor PodWorker {
     poke()
   }
 
-  /// There is no object any more: end the pod's containers and forget it.
-  ///
-  /// - Parameter graceSeconds: what its containers get to stop; nil for what they ask for. Where the API has
-  ///   no object nobody waits for them, and a second lets them see the signal.
-  func markGone(graceSeconds: Int64? = 1) {
+  /// There is no object any more: end the pod's containers, with their grace period, and forget it.
+  func markGone() {
     isGone = true
     var object = pod.object
-    let grace = graceSeconds ?? pod.graceSeconds
-    if object["metadata"]["deletionTimestamp"].isNull {
-      object["metadata"]["deletionTimestamp"] = Value(
-        Timestamp.wallClock().adding(.seconds(graceSeconds == nil ? grace : 0)))
-    }
-    object["metadata"]["deletionGracePeriodSeconds"] = Value(grace)
+    object["metadata"].setDefault("deletionTimestamp", to: Value(Timestamp.wallClock()))
     pod = PodManifest(object)
-    cancelStart()
     poke()
   }
 
   /// Whether the pod is on its way out, and starts nothing more.
   var isLeaving: Bool { pod.isDeleted || lifecycle.eviction != nil || isShuttingDown }
 
-  private var isShuttingDown: Bool { lifecycle.shutdownGraceSeconds != nil }
+  var isShuttingDown: Bool { lifecycle.shutdownGraceSeconds != nil }
 
   /// Stops the pod's containers because the node is shutting down.
   func shutDown(graceSeconds: Int64) {
     lifecycle.nodeIsShuttingDown(graceSeconds: graceSeconds)
-    cancelStart()
+    // The next request has the shorter timeout.
+    background[.publication]?.cancel()
     poke()
-  }
-
-  /// Ends what the start of a container waits for.
-  func cancelStart() {
-    postStartHook?.cancel()
-    imagePull?.cancel()
   }
 
   private static func version(_ object: Value) -> UInt64 {
@@ -212,6 +206,7 @@ actor PodWorker {
     await findLostRecords()
     await removeSecretsFromDisk()
     await runPod()
+    await endBackgroundWork()
     await probes?.stop()
     environment.api.follow([], for: pod) {}
   }
@@ -237,7 +232,7 @@ actor PodWorker {
       let began = MonotonicTime.now
       defer { AgentMetrics.observePodSync(.now - began) }
       lifecycle.node.version = environment.version()
-      if hasMountNews { (hasMountNews, lifecycle.volumeFailure) = (false, nil) }
+      if hasMountNews, background[.volumes] == nil { (hasMountNews, lifecycle.volumeFailure) = (false, nil) }
       var hasActed = await settleAdmission()
       let resizeCheck = hasActed ? await settleResize() : nil
       var wakeAt = hasActed ? nil : Timestamp.wallClock().adding(Limits.retry)
@@ -245,7 +240,10 @@ actor PodWorker {
         hasActed = false
         let sandboxes = environment.runtime.pods(uid: pod.uid)
         let isLastDecision = isShuttingDown && !sandboxes.contains(where: \.hasRunningContainers)
+        if isLastDecision { await background[.publication]?.value }
+        lifecycle.fetching = Set(starts.keys)
         var decision = lifecycle.decide(pod, sandboxes, now: .wallClock())
+        cancelWork(except: decision.actions)
         await settleDevices(&decision)
         wakeAt = decision.wakeAt
         if let since = firstSight, decision.status?["phase"] == "Running" {
@@ -255,18 +253,21 @@ actor PodWorker {
         for announcement in decision.announcements { announce(announcement) }
         // A start time in the status would tell the next agent that the pod was admitted.
         if isShuttingDown, sandboxes.isEmpty { decision.status = nil }
-        if let status = decision.status, !isGone, differs(status), await !publish(status) {
-          wakeAt = Timestamp.wallClock().adding(Limits.retry)
+        if await !report(decision, isLast: isLastDecision) {
+          let retry: Timestamp = Timestamp.wallClock().adding(Limits.retry)
+          if background[.publication] == nil { wakeAt = min(wakeAt ?? retry, retry) }
           // A status that matters may be lost with what it reports: first tell, then remove.
           if pod.isDeleted { decision.actions.removeAll { $0.isRemoval } }
         }
         hasShutDown = isLastDecision
+        await syncProbes()
         for action in decision.actions {
           if action == .deleteObject, isGone || lifecycle.hasDeletedObject { return }
-          if action == .removeFiles, await !releaseMounts() { break }
+          if action == .removeFiles, await !mayRemoveFiles() { break }
           do {
-            try await perform(action)
+            guard try await perform(action) else { continue }
             hasActed = true
+            if outdatesLaterStarts(action) { break }
           } catch {
             environment.logger.error(
               "pod {namespace}/{pod}: {error}",
@@ -281,10 +282,11 @@ actor PodWorker {
           if action == .deleteObject { return }
         }
       }
-      await syncProbes()
       await releaseMountsIfEnded()
       let folderRetry: Timestamp? = await syncKubeletFolder()
-      for due in [await refreshVolumes(), await checkStorage(), folderRetry, resizeCheck].compactMap({ $0 }) {
+      await removeScratchSpaceIfEnded()
+      let checks: [Timestamp?] = [await refreshVolumes(), await checkStorage(), await lookForMissingImages()]
+      for case let due? in checks + [folderRetry, resizeCheck] {
         wakeAt = min(wakeAt ?? due, due)
       }
       if let wakeAt { wake(at: wakeAt) }
@@ -303,10 +305,12 @@ actor PodWorker {
       environment.runtime.pods(uid: pod.uid).isEmpty
     {
       do {
-        var rejection = try await admission.rejection(of: pod)
-        if rejection == nil { rejection = try await deviceRejection() }
+        // A critical pod must not preempt others and then fail for lack of devices.
+        var rejection: PodAdmission.Rejection? = isCritical ? try await deviceRejection() : nil
+        if rejection == nil { rejection = try await admission.rejection(of: pod) }
+        if rejection == nil, !isCritical { rejection = try await deviceRejection() }
         if let rejection {
-          guard await publish(rejection.status(of: pod, now: .wallClock())) else { return false }
+          guard await publish(rejection.status(of: pod, now: .wallClock()), of: pod) else { return false }
           announce(rejection.reason, rejection.message, isWarning: true)
         }
       } catch {
@@ -328,16 +332,31 @@ actor PodWorker {
       environment.api.follow([], for: pod) {}
       return nil
     }
+    guard background[.volumeRefresh] == nil else { return nil }
     if let due = nextRefresh, due.since(.now()) <= .zero { hasStaleVolumes = true }
     if hasStaleVolumes {
-      hasStaleVolumes = false
-      // A token that could not be had now is asked for again, but not at once.
-      nextRefresh = await volumes.refresh(pod).map { ClockReading.now().adding($0 > .zero ? $0 : Limits.tokenRetry) }
+      (hasStaleVolumes, nextRefresh) = (false, nil)
+      await runInBackground(.volumeRefresh) { worker in
+        // A token that could not be had now is asked for again, but not at once.
+        worker.nextRefresh = await worker.volumes.refresh(worker.lifecycle.allocated(worker.pod))
+          .map { ClockReading.now().adding($0 > .zero ? $0 : Limits.tokenRetry) }
+      }
     }
     return nextRefresh.map { Timestamp.wallClock().adding($0.since(.now())) }
   }
 
   private var nextRefresh: ClockReading?
+
+  /// A refresh replaces a volume's files, so it must not run while they are written or mounted.
+  func postponeVolumeRefresh() async {
+    guard let task = background[.volumeRefresh] else { return }
+    hasStaleVolumes = true
+    task.cancel()
+    await task.value
+  }
+
+  /// Background work may still write files or ask for mounts.
+  private func mayRemoveFiles() async -> Bool { background.isEmpty ? await releaseMounts() : false }
 
   /// The machine has recovered, so the back-offs that its problem has caused end.
   func retryStarts() {
@@ -374,51 +393,6 @@ actor PodWorker {
   ) {
     announce(
       .init(isWarning: isWarning, reason: reason, message: message, container: container))
-  }
-
-  /// Whether publishing `status` would change the object.
-  private func differs(_ status: Value) -> Bool {
-    if mustPublish { return true }
-    let known = pod.object["status"]
-    // The API stores some things in another form than it is given them.
-    if let last = lastPublication, last.given == status, last.stored == known { return false }
-    return status.members.contains { known[$0.key].withoutNulls != $0.value.withoutNulls }
-  }
-
-  /// Publishes, and takes over the object that results. Returns whether it reached the API.
-  private func publish(_ status: Value) async -> Bool {
-    do {
-      let (api, pod) = (environment.api, pod)
-      let limit = isShuttingDown ? Limits.shutdownPublication : Limits.publication
-      let published = try await within(limit) { try await api.publish(status, of: pod) }
-      guard let published else { throw PreparationError("timed out") }
-      guard let object = published else {
-        markGone()
-        return true
-      }
-      // It may have been deleted since. What others have changed may come back here before the news of it.
-      if !isGone { adopt(object) }
-      lastPublication = (status, object["status"])
-      mustPublish = false
-      return true
-    } catch {
-      // An API server that is away comes back. One that finds the status invalid goes on doing so.
-      environment.logger.log(
-        level: (error as? StatusError)?.code == 422 ? .warning : .debug,
-        "pod \(pod.namespace)/\(pod.name): status not published: \(error)")
-      return false
-    }
-  }
-}
-
-extension Value {
-  /// Without the members that are null, at any depth: what a merge patch leaves of it.
-  var withoutNulls: Value {
-    if let array { return .array(array.map(\.withoutNulls)) }
-    guard case .object = self else { return self }
-    var object = Value.Object()
-    for member in members where !member.value.isNull { object.set(member.key, to: member.value.withoutNulls) }
-    return .object(object)
   }
 }
 

@@ -57,9 +57,11 @@ actor StaticPods {
   /// The uids of the pods that files describe.
   ///
   /// The caller removes all other pods, so this waits until `run` has been able to list the directory, as kubelet does.
-  func uids() async -> Set<String> {
+  ///
+  /// - Throws: if the task is cancelled before that.
+  func uids() async throws -> Set<String> {
     if !hasRead { read() }
-    while reading.isUnreadable, (try? await Task.pause(for: interval)) != nil {}
+    while reading.isUnreadable { try await Task.pause(for: interval) }
     return Set(wanted.map(\.uid)).union(entries.values.map(\.manifest.uid))
   }
 
@@ -103,7 +105,7 @@ actor StaticPods {
     for (key, entry) in entries where !entry.isEnding {
       if wanted.contains(where: { $0.key == key && $0.uid == entry.manifest.uid }) { continue }
       entries[key]?.isEnding = true
-      Task { await entry.worker.markGone(graceSeconds: nil) }
+      Task { await entry.worker.markGone() }
     }
     for manifest in wanted where entries[manifest.key] == nil {
       if endOthers(manifest) {

@@ -52,7 +52,9 @@ struct PodVolumes: Sendable {
   /// holds more than they may use together, or than the node has for pods.
   func memoryVolumes(_ pod: PodManifest) -> [SandboxConfiguration.MemoryVolume] {
     let view = PodView(pod.object)
-    let isLimited = view.containers.allSatisfy { $0["resources"]["limits"].has("memory") }
+    let isLimited: Bool =
+      pod.object["spec"]["resources"]["limits"].has("memory")
+      || view.containers.allSatisfy { $0["resources"]["limits"].has("memory") }
     let memory = isLimited ? view.limits.find("memory")?.value : nil
     return pod.object["spec"]["volumes"].elements.compactMap { volume in
       if let name = volume["name"].string, let huge = try? HugePages.volume(volume["emptyDir"], of: view) {
