@@ -119,7 +119,10 @@ package final class ClusterSimulation {
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
     cluster.storage.onRelease = data.checkWriters
+    let readiness: ReadinessChecker = ReadinessChecker(cluster: cluster)
+    cluster.observers.append(readiness.check(_:))
     for node in cluster.nodes {
+      node.runtime.onExit = { readiness.check(exitOf: $1, in: $0, on: node) }
       node.runtime.onStop = { reasons.check(stopOf: $0, on: node, hasFailedProbes: $1) }
       node.runtime.onStart = {
         uniqueness.check(started: $0)

@@ -17,8 +17,12 @@ final class SimulatedRuntime: @unchecked Sendable {
   private(set) var events: AsyncStream<RuntimeEvent> = AsyncStream { $0.finish() }
   /// Called when a container has started.
   var onStart: (SandboxStatus) -> Void = { _ in }
-  /// Called when the kubelet stops a running container.
+  /// Called when the kubelet stops a running container. A failed postStart hook counts as failed probes.
   var onStop: (SandboxStatus, _ hasFailedProbes: Bool) -> Void = { _, _ in }
+  var onExit: (SandboxStatus, ContainerID) -> Void = { _, _ in }
+  /// The containers whose postStart hook has succeeded.
+  private(set) var passedHooks: Set<ContainerID> = []
+  private var failedHooks: Set<ContainerID> = []
   var endOfFaults: Duration = .zero
   /// Until then nothing can be created or executed.
   var sickUntil: Duration = .zero
@@ -55,7 +59,7 @@ final class SimulatedRuntime: @unchecked Sendable {
   }
 
   private func exit(_ id: ContainerID, code: Int) {
-    change(id) { container in
+    let sandbox: SandboxStatus? = change(id) { container in
       var start: Timestamp?
       switch container.state {
       case .exited: return
@@ -65,6 +69,7 @@ final class SimulatedRuntime: @unchecked Sendable {
       container.state = .exited(
         .init(code: code, startedAt: start, finishedAt: now, reason: code == 0 ? "Completed" : "Error", message: ""))
     }
+    if let sandbox { onExit(sandbox, id) }
   }
 
   @discardableResult
@@ -153,7 +158,7 @@ extension SimulatedRuntime: NodeRuntime {
 
   func stopContainer(_ id: ContainerID, timeout: Duration) {
     if let sandbox: SandboxStatus = change(id, { $0.isStopping = true }) {
-      onStop(sandbox, failedProbes[id, default: 0] >= Behaviour.failureThreshold)
+      onStop(sandbox, failedProbes[id, default: 0] >= Behaviour.failureThreshold || failedHooks.contains(id))
     }
     world.after(min(timeout, world.duration(.milliseconds(100) ... .seconds(30)))) { self.exit(id, code: 143) }
   }
@@ -166,10 +171,16 @@ extension SimulatedRuntime: NodeRuntime {
     for index in sandboxes.indices { sandboxes[index].containers.removeAll { $0.id == id } }
   }
 
-  /// Answers the probes of `Behaviour.newTemplate`.
+  /// Answers the probes and the hook of `Behaviour.newTemplate`.
   func run(
     _ command: [String], in id: ContainerID, timeout: Duration, outputLimit: Int
-  ) throws -> (end: ExecEnd, output: [UInt8]) {
+  ) async throws -> (end: ExecEnd, output: [UInt8]) {
+    if command == ["setup"] {
+      try await world.sleep(for: world.duration(.milliseconds(10) ... .seconds(3)))
+      let fails: Bool = starts[id]?.behaviour == .badHook
+      if fails { failedHooks.insert(id) } else { passedHooks.insert(id) }
+      return (.exited(fails ? 1 : 0), [])
+    }
     try checkDisk()
     var passes: Bool = world.uptime >= hungUntil[id] ?? .zero
     if command == ["alive"] {
@@ -189,7 +200,11 @@ extension SimulatedRuntime: NodeRuntime {
 
   func stopAllPods(grace: Duration) { for sandbox in sandboxes { stop(sandbox.id) } }
   func imageStatus(_ reference: String) -> Image? { Image(named: reference) }
-  func pullImage(_ reference: String, secrets: [Value]) -> Image { Image(named: reference) }
+
+  func pullImage(_ reference: String, secrets: [Value]) async throws -> Image {
+    if Behaviour(image: reference) == .remote { try await world.sleep(for: Behaviour.warmUp) }
+    return Image(named: reference)
+  }
 
   // MARK: Containers have no processes, files or network here
 

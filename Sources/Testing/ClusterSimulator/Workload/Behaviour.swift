@@ -8,6 +8,10 @@ enum Behaviour: String {
   case unready
   /// A server exits soon after each start, and every second task fails.
   case crashing
+  /// The postStart hook fails.
+  case badHook = "bad-hook"
+  /// Each pull takes ``warmUp``.
+  case remote
 
   static let warmUp: Duration = .seconds(20)
   /// The exit code on which a `podFailurePolicy` fails the Job.
@@ -21,9 +25,10 @@ enum Behaviour: String {
 
   /// A strategic merge patch that gives a server's template a random version.
   static var newTemplate: Value {
-    let version: String = pick("1", "1", "2", "2", "slow", "unready", "crashing")
+    let version: String = pick("1", "1", "2", "2", "slow", "unready", "crashing", "bad-hook", "remote")
     let container: Value = [
-      "name": "app", "image": Value("app:\(version)"),
+      "name": "app", "image": Value("app:\(version)"), "imagePullPolicy": "Always",
+      "lifecycle": ["postStart": ["exec": ["command": ["setup"]]]],
       "readinessProbe": ["exec": ["command": ["ready"]], "periodSeconds": 5, "failureThreshold": 1],
       "livenessProbe": ["exec": ["command": ["alive"]], "failureThreshold": Value(failureThreshold)],
     ]
