@@ -60,6 +60,7 @@ import Testing
       ["replicas", "availableReplicas", "currentReplicas", "updatedReplicas"].map { "\(plan.status[$0].integer ?? 0)" }
         + [plan.status["currentRevision"].string ?? ""]
     }
+    check("a pod that can't be deleted | | old, old | 2") { [$0.statusAfterRefusal["currentReplicas"].jsonString] }
   }
 
   @Test func `reaches the surplus pods only when the scale-down may begin`() {

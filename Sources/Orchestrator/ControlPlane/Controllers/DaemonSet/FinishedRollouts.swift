@@ -18,7 +18,7 @@ final class FinishedRollouts: Sendable {
   func contains(_ set: AnyObjectView) -> Bool {
     let (key, status): (ObjectKey, Value) = (ObjectKey(set.object), set.object["status"])
     let isFinished: Bool =
-      status["observedGeneration"].integer == set.generation && (status["numberUnavailable"].integer ?? 0) == 0
+      status["observedGeneration"].integer == set.generation
       && (status["updatedNumberScheduled"].integer ?? 0) >= (status["desiredNumberScheduled"].integer ?? 0)
     return looks.withLock { looks in
       if let look = looks[key], look.uid == set.uid { return look.wasFinished && look.generation == set.generation }

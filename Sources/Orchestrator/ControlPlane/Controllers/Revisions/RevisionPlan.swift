@@ -169,7 +169,12 @@ struct RevisionPlan: Equatable {
     _ orphans: [Value], into owner: Value, _ type: ResourceType, _ context: ControllerContext
   ) async throws -> [Value] {
     let orphans: [Value] = orphans.filter { !AnyObjectView($0).isBeingDeleted }
-    guard !orphans.isEmpty, try await Adoption.isPossible(by: owner, type, context) else { return [] }
+    if orphans.isEmpty { return [] }
+    // A deleted set must not go on to replace the revisions that it has just orphaned, and then their pods.
+    guard try await Adoption.isPossible(by: owner, type, context) else {
+      throw StatusError.conflict(
+        GroupResource(group: "apps", resource: type.plural), name: AnyObjectView(owner).name, why: "it was deleted")
+    }
     for orphan in orphans { try await Adoption.adopt(orphan, .controllerRevisions, by: owner, context) }
     return orphans
   }

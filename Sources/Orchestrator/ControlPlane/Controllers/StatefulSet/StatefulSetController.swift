@@ -70,9 +70,10 @@ struct StatefulSetController: Sendable {
     } catch {
       failure = error
     }
-    if plan.status != object["status"] {
+    let status: Value = failure?.leavesOutcomeUnknown == false ? plan.statusAfterRefusal : plan.status
+    if status != object["status"] {
       var updated = object
-      updated["status"] = plan.status
+      updated["status"] = status
       try await context.client.update(.statefulSets, updated, subresource: "status")
     }
     try await history.cleanUp(revisions, context)

@@ -15,6 +15,8 @@ public struct StatefulSetPlan: Sendable, Equatable {
   /// The pods that no predecessor holds up. Only their labels are repaired, and only their claims get a new owner.
   var reached: Set<String> = []
   public var status: Value = [:]
+  /// The status if the API server refuses the update's deletions.
+  var statusAfterRefusal: Value = [:]
   public var checkAgainAfter: Int64?
 
   public struct Creation: Sendable, Equatable {
@@ -281,11 +283,7 @@ extension StatefulSetPlan {
       let ready: [PodView] = pods.map(\.pod).filter { $0.isReady && $0.phase == .running }
       let staying: [(ordinal: Int64, pod: PodView)] = pods.filter { !$0.pod.isBeingDeleted }
       let updated: Int = staying.count { hasTemplate($0.pod, update) }
-      // A pod that the update deletes may vanish at once, and `heldBack` must not bring its old template back.
-      let replaced: Set<String> = Set(plan.delete).subtracting(plan.recreate)
-      var currentCount: Int = staying.count {
-        hasTemplate($0.pod, current) && !(replaced.contains($0.pod.name) && isWanted($0.ordinal))
-      }
+      var currentCount: Int = staying.count { hasTemplate($0.pod, current) }
       var currentName = current
       let isComplete =
         !isOnDelete && Int64(updated) == replicas && Int64(ready.count) == replicas
@@ -311,6 +309,11 @@ extension StatefulSetPlan {
       if !set.object["status"]["conditions"].isNull {
         plan.status["conditions"] = set.object["status"]["conditions"]
       }
+      plan.statusAfterRefusal = plan.status
+      // A pod that the update deletes may vanish at once, and `heldBack` must not bring its old template back.
+      let replaced: Set<String> = Set(plan.delete).subtracting(plan.recreate)
+      currentCount -= staying.count { replaced.contains($1.name) && isWanted($0) && hasTemplate($1, current) }
+      plan.status["currentReplicas"] = currentCount > 0 ? Value(currentCount) : .null
     }
   }
 }
