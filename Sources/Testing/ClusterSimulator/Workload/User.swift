@@ -8,7 +8,7 @@ struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
-    case harmfulDaemon, statefulSetMistake
+    case harmfulDaemon, statefulSetMistake, preemption, pinnedPods
 
     /// The activities of a run that names none. `replace` only repeats one step of `deployment`, to reach its races.
     static let usual: [Activity] = allCases.filter { $0 != .replace }
@@ -35,6 +35,8 @@ struct User {
     case .job: try await useJob()
     case .cronJob: try await useCronJob()
     case .placement: try await placePods()
+    case .pinnedPods: try await pinPods()
+    case .preemption: try await preemptForAntiAffinity()
     case .service:
       let app: String = pick("web", "db", "agent")
       let spec: Value = ["type": "NodePort", "selector": ["app": Value(app)], "ports": [["port": 80]]]
