@@ -11,4 +11,20 @@ import Testing
     let plan = CronJobPlan.decide(AnyObjectView(cron), jobs: [], now: last.adding(.seconds(-seconds))) { _, _ in 0 }
     #expect(plan.create == nil && plan.events.map(\.reason) == reasons)
   }
+
+  @Test func `the history goes by start times, and a long pause is reported`() throws {
+    let cron = try Value(
+      json: """
+        {"spec": {"schedule": "@hourly", "successfulJobsHistoryLimit": 1},
+         "status": {"lastScheduleTime": "1970-01-01T00:00:00Z", "active": [{"uid": "started"}]}}
+        """)
+    var jobs = (["never", "started"] as [Value]).map { name -> Value in
+      ["metadata": ["name": name, "uid": name], "status": ["conditions": [["type": "Complete", "status": "True"]]]]
+    }
+    let now = Timestamp(secondsSinceEpoch: 101 * 3_600)
+    for field in ["startTime", "completionTime"] { jobs[1]["status"][field] = Value(now) }
+    let plan = CronJobPlan.decide(AnyObjectView(cron), jobs: jobs.map(JobView.init), now: now) { _, _ in 0 }
+    #expect(plan.delete + plan.events.map(\.reason) == ["started", "TooManyMissedTimes"])
+    #expect(plan.status["lastSuccessfulTime"].timestamp == now)
+  }
 }

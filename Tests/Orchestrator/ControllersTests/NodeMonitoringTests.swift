@@ -60,6 +60,7 @@ struct NodeMonitoringTests {
     }
     let known = node("True", heard: 1_000)
     #expect(NodeLifecycleController.isHeartbeat(from: known, to: node("True", heard: 1_010)))
+    #expect(NodeLifecycleController.isHeartbeat(from: known, to: node("True", heard: 900)))
     let lost = NodeHealthPlan.decide(
       NodeView(known), isSilent: true, now: Timestamp(secondsSinceEpoch: 1_060))
     var object = known
