@@ -37,10 +37,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def serve(host: Host):
-    """Starts a registry, and makes it the host's mirror of shop.example. Call this before the host's first start."""
+def serve(host: Host, handler: type[Handler] = Handler) -> str:
+    """Starts a registry as the host's mirror of shop.example, and returns its URL. Call this before the host's first start."""
     gateway = host.machine.network.gateway
-    server = http.server.ThreadingHTTPServer((gateway, 0), Handler)
+    server = http.server.ThreadingHTTPServer((gateway, 0), handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    mirrors = {"mirrors": {"shop.example": {"endpoint": [f"http://{gateway}:{server.server_port}"]}}}
+    url = f"http://{gateway}:{server.server_port}"
+    mirrors = {"mirrors": {"shop.example": {"endpoint": [url]}}}
     host.machine.run(["sh", "-ec", 'mkdir -p "$0"; echo "$1" >"$0/registries.yaml"', host.data, json.dumps(mirrors)])
+    return url

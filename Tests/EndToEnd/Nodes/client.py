@@ -2,6 +2,7 @@
 
 import http.client
 import json
+from collections.abc import Iterator
 
 from api import API, KINDS, APIError, Object
 
@@ -42,6 +43,12 @@ class Client(API):
         if response.status >= 300:
             raise (NotFound if response.status == 404 else APIError)(f"{method} {path}: {response.status} {text[:500]}")
         return text
+
+    def watch(self, kind: str) -> Iterator[Object]:
+        """Yields the watch events of all namespaces, until the server ends the watch."""
+        connection = http.client.HTTPSConnection(self.address, self.PORT, timeout=3600, context=self._tls)
+        connection.request("GET", f"{self._path(kind, None)}?watch=true")
+        yield from map(json.loads, connection.getresponse())
 
     def patch(self, kind: str, name: str, change: Object, namespace: str | None = None) -> Object:
         """`name` may end in /status."""

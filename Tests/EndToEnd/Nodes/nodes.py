@@ -87,6 +87,7 @@ class Node(Host):
         self.lab, self.kind = lab, kind
         self.containerd_configuration = _CONTAINERD_CONFIGURATION
         self.kubelet_configuration: Object = {}
+        self.kube_proxy_flags: list[str] = []
         self.containerd: Process | None = None
         self._proxy: Process | None = None
         self._mount_disk()
@@ -200,7 +201,7 @@ class Node(Host):
                 self.sh(f"f=$(mktemp -p /run); echo {value} >$f; mount --bind $f /proc/sys/{name}")
             self._proxy = self.machine.start(
                 [KUBERNETES / "kube-proxy", "--kubeconfig", self._issue_kubeconfig("proxy", "/CN=system:kube-proxy"),
-                 "--proxy-mode", "nftables", "--conntrack-max-per-core", "0"], log="kube-proxy")
+                 "--proxy-mode", "nftables", "--conntrack-max-per-core", "0", *self.kube_proxy_flags], log="kube-proxy")
         self.write("/etc/kubelet.json", json.dumps({
             "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
             "failSwapOn": False, "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100,
