@@ -11,7 +11,7 @@ import Testing
 /// |---|---|
 /// | `policy hard=… soft=… grace=… reclaim=… transition=S pod-grace=S` | a new node with these flags |
 /// | `look at=S nodefs.available=4Gi …` | a decision after S seconds; what isn't named is all free |
-/// | `pod NAME uses=1Gi [requests=2Gi] [priority=N] [tolerates] [static]` | a pod that runs, and asks for 30 s |
+/// | `pod NAME uses=1Gi [requests=2Gi [pod-level]] [priority=N] [tolerates] [static]` | a pod that runs, and asks for 30 s |
 /// | `rank SIGNAL` | the order in which they would go |
 /// | `admit` | whether the node would take them now |
 private struct EvictionWorld {
@@ -79,6 +79,7 @@ private struct EvictionWorld {
     }
     var pod: Value = ["metadata": ["name": name, "uid": name], "spec": ["containers": [container]]]
     pod["spec"]["priority"] = Value(command.integer("priority") ?? 0)
+    if command.has("pod-level") { pod["spec"]["resources"] = container["resources"] }
     if command.has("tolerates") { pod["spec"]["tolerations"] = [["operator": "Exists"]] }
     if command.has("static") { pod["metadata"]["annotations"][StaticManifest.mirrorAnnotation] = "1" }
     let usage = try Quantity(command.value("uses") ?? "0").value

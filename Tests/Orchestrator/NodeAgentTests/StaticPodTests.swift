@@ -2,6 +2,8 @@ import Foundation
 import HTTPServer
 import Images
 import KubeAPI
+import KubeClient
+import Logging
 import Netfilter
 import Primitives
 import TestKit
@@ -112,6 +114,31 @@ struct StaticPodTests {
     #expect(second.pods.map(\.key) == ["default/web-n"] && second.isUnreadable && second.problems[path] != nil)
     unlink(link)
     #expect(StaticManifest.read(path, nodeName: "n", seenAt: now, previous: second).pods.isEmpty)
+    withExtendedLifetime(folder) {}
+  }
+
+  @Test func `a cancelled wait for an unreadable directory gives no list of pods`() async throws {
+    let (folder, log): (TestFolder, Logger) = (TestFolder(), Logger(label: "test"))
+    try #require(symlink("loop", folder.path + "/loop") == 0)
+    // No request is sent.
+    let text: String = """
+      current-context: x
+      contexts: [{name: x, context: {cluster: c, user: u}}]
+      clusters: [{name: c, cluster: {server: "https://127.0.0.1:1"}}]
+      users: [{name: u, user: {}}]
+      """
+    let client: APIClient = try APIClient(Kubeconfig(text: text, directory: ""), userAgent: "test")
+    let api: KubePodAPI = KubePodAPI(
+      client: client, recorder: EventRecorder(client: client, component: "kubelet", host: "n", log: log),
+      services: Informer(.services, client: client, log: log), references: ReferencedObjects(client: client, log: log))
+    let pods: StaticPods = StaticPods(
+      path: folder.path + "/loop/pods", nodeName: "n", interval: .seconds(60),
+      mirrors: MirrorPods(client: client, base: api, nodeName: "n", paths: PodPaths(root: folder.path)), logger: log,
+      start: { _, _ in preconditionFailure("no pod is to start") })
+    let waiting: Task<Set<String>?, Never> = Task { try? await pods.uids() }
+    waiting.cancel()
+    let uids: Set<String>? = await waiting.value
+    #expect(uids == nil)
     withExtendedLifetime(folder) {}
   }
 
