@@ -20,7 +20,7 @@ import Testing
 /// | `settle` | decides and performs until nothing is left to do, and prints it all |
 /// | `probe a liveness fail times=3` | results of a probe: `ok` or `fail` (`liveness=a` in `pod` asks for it) |
 /// | `exit a code=1 [reason=R] [message=M [times=9]]` | a container's process ends |
-/// | `missing a` / `found a` | its image can't, can be had |
+/// | `missing a` / `found a` | its image can't, can be had; `missing a shared`: the others have the same image |
 /// | `image a busybox:2` | the manifest names another image for it |
 /// | `broken volumes` / `whole volumes` | volumes can't, can be filled |
 /// | `lose sandbox` | the sandbox's shim dies with all its containers |
@@ -69,7 +69,7 @@ struct LifecycleWorld {
     case "settle": return settle()
     case "exit": try exit(command)
     case "probe": return try probe(command)
-    case "missing": missingImages.insert(command.arguments[0])
+    case "missing": missingImages.formUnion(command.arguments)
     case "slow": slowImages.insert(command.arguments[0])
     case "found":
       missingImages.remove(command.arguments[0])
@@ -252,7 +252,7 @@ struct LifecycleWorld {
       for action in decision.actions where !isUnderWay(action) {
         lines.append("> " + perform(action))
         guard case .startContainer(let container, _, _) = action else { continue }
-        if container.postStart != nil || isUnderWay(action) { break }
+        if container.postStart != nil || isUnderWay(action) || missingImages.contains("shared") { break }
       }
     }
     return (lines + ["never settles"]).joined(separator: "\n")
@@ -298,6 +298,7 @@ struct LifecycleWorld {
         lifecycle.startFailed(
           container.name, reason: isNever ? "ErrImageNeverPull" : "ErrImagePull",
           message: "no such image", now: now)
+        if missingImages.contains("shared") { lifecycle.failures[container.name]?.image = container.image }
         return "start \(container.name)/\(attempt): no image"
       }
       sandboxes[sandboxes.count - 1].containers.append(
@@ -475,6 +476,12 @@ struct LifecycleWorld {
     var lifecycle = LifecycleWorld.newLifecycle
     #expect(lifecycle.decide(pod, [sandbox(isStopping: false)], now: now).actions.count == 1)
     #expect(lifecycle.decide(pod, [sandbox(isStopping: true)], now: now).actions.isEmpty)
+  }
+
+  @Test func `the wait for volumes stops growing at about two minutes`() {
+    var world = LifecycleWorld()
+    for _ in 0..<20 { world.lifecycle.volumesFailed("", now: world.now) }
+    #expect(world.lifecycle.volumeFailure?.retryAt == world.now.adding(.seconds(128)))
   }
 
   @Test func `a negative grace period still lets containers see the signal`() {

@@ -152,10 +152,14 @@ extension PodLifecycle {
     let unready =
       (initStatuses.filter { sidecars.contains($0["name"].string ?? "") } + statuses)
       .filter { $0["ready"].bool != true }
+    // A pod that is deleted before its containers have run fails, but its conditions keep their reason.
+    let wasCutShort: Bool =
+      plan.pod.isDeleted && known("ContainersReady")?["reason"] != "PodFailed"
+      && statuses.contains { $0["state"].has("waiting") && $0["lastState"].isEmpty }
     let notReady: (reason: String, message: String?)? =
       switch phase {
       case "Succeeded": ("PodCompleted", nil)
-      case _ where phase == "Failed" || plan.isOverdue: ("PodFailed", nil)
+      case _ where phase == "Failed" && !wasCutShort || plan.isOverdue: ("PodFailed", nil)
       default:
         unready.isEmpty
           ? nil : ("ContainersNotReady", "containers with unready status: \(names(unready))")

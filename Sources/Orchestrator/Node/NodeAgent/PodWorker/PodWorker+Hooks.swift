@@ -68,7 +68,10 @@ extension PodWorker {
     }
     preStopHooks[id] = Task {
       do { try await run(hook, in: id) } catch {
-        if !Task.isCancelled { announce("FailedPreStopHook", "PreStopHook failed", container: name, isWarning: true) }
+        // A hook that outlasts the grace period has failed too, unless all it does is sleep.
+        if case .sleep = hook { return }
+        guard preStopHooks[id] != nil else { return }
+        announce("FailedPreStopHook", "PreStopHook failed", container: name, isWarning: true)
       }
     }
     return preStopHooks[id]

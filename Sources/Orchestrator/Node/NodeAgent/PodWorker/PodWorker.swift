@@ -385,7 +385,8 @@ actor PodWorker {
   // MARK: Telling
 
   func announce(_ announcement: PodLifecycle.Announcement) {
-    if !isGone { environment.api.announce(announcement, about: pod) }
+    // A pod that only the runtime knows has no spec, and may have no name.
+    if pod.object.has("spec") { environment.api.announce(announcement, about: pod) }
   }
 
   func announce(
