@@ -70,6 +70,8 @@ import Testing
       return tracker.isReady(id) ? "R" : "-"
     }
     #expect(String(verdicts) == "----RRRRRRRR-")
+    let event = tracker.record(.readiness, of: id, name: "c", .unknown("why"))
+    #expect(event?.message == "Readiness probe errored and resulted in unknown state: why")
   }
 
   @Test func `a command gets the literal values of variables`() {

@@ -111,6 +111,24 @@ import Testing
     }
   }
 
+  @Test func `a chain of redirects has ten requests`() async throws {
+    let server = try RudeServer(.answers("HTTP/1.1 302 Found\r\nLocation: again\r\n\r\n"))
+    _ = try await outcome(["httpGet": ["port": Value(server.port)], "timeoutSeconds": 20])
+    #expect(server.visitors == 10)
+  }
+
+  @Test func `a cancelled hook doesn't wait for its server`() async throws {
+    let server = try RudeServer(.silent)
+    let hook = try #require(ContainerHandler(["httpGet": ["port": Value(server.port)]], ports: []))
+    let task = Task {
+      try await HandlerRunner(runtime: NoRuntime()).hook(hook, ContainerID(rawValue: "c"), address: nil)
+    }
+    for _ in 0..<5_000 where server.visitors == 0 { try await Task.sleep(for: .milliseconds(2)) }
+    task.cancel()
+    await #expect(throws: CancellationError.self) { try await task.value }
+    #expect(server.visitors == 1)
+  }
+
   @Test func `only a program that ran can fail a probe`() async throws {
     let settings = try #require(ProbeSettings(["exec": ["command": ["a", "b"]]], ports: []))
     let cases: [(Result<ExecEnd, ExecTimeout>, ProbeTracker.Outcome)] = [
