@@ -85,7 +85,7 @@ extension DeploymentPlan {
     }
     plan.steps = rollout.alignStep + plan.steps
     if rollout.new != nil || plan.createdName != nil { plan.revision = rollout.revisionToSet }
-    (plan.status, plan.checkAgainAfter) = rollout.status(creating: plan.createdName, now: now)
+    (plan.status, plan.checkAgainAfter) = rollout.status(after: plan, now: now)
     return plan
   }
 
@@ -240,6 +240,10 @@ struct Rollout {
   private func scaleDownOld(_ new: ReplicaSetView) -> [DeploymentPlan.Step] {
     let active = old.filter { $0.replicas > 0 }
     guard !active.isEmpty else { return [] }
+    // An outdated status may count pods that have been deleted since, or that a longer `minReadySeconds` excludes.
+    let isOutdated: Bool =
+      Rollout.sum([new], "observedGeneration") < new.generation || new.minReadySeconds < deployment.minReadySeconds
+    if isOutdated, Rollout.sum([new], "availableReplicas") > 0 { return [] }
     let minimum = replicas - deployment.maxUnavailable
     let newUnavailable = max(
       0, new.replicas - (new.object["status"]["availableReplicas"].integer ?? 0))

@@ -12,9 +12,7 @@ extension Rollout {
   }
 
   /// The status to write, and after how many seconds the progress deadline will have passed.
-  ///
-  /// - Parameter created: the name of the ReplicaSet that this step creates.
-  func status(creating created: String?, now: Timestamp) -> (status: Value, checkAgainAfter: Int64?) {
+  func status(after plan: DeploymentPlan, now: Timestamp) -> (status: Value, checkAgainAfter: Int64?) {
     let before = deployment.object["status"]
     let total = Rollout.sum(all, "replicas")
     let updated = new.map { Rollout.sum([$0], "replicas") } ?? 0
@@ -38,7 +36,7 @@ extension Rollout {
       object["status"]["collisionCount"] = Value(collisions)
     }
     var conditions: DeploymentConditions = DeploymentConditions(deployment, now: now)
-    if hasDeadline, !deployment.isBeingDeleted { notePhase(creating: created, in: &conditions) }
+    if hasDeadline, !deployment.isBeingDeleted { notePhase(creating: plan.createdName, in: &conditions) }
     // Recreate tolerates none that is missing, though it makes all go.
     let tolerated = deployment.isRecreate ? 0 : deployment.maxUnavailable
     if available >= replicas - tolerated {
@@ -51,10 +49,10 @@ extension Rollout {
     if !deployment.isBeingDeleted, !deployment.isPaused, !isScalingEvent {
       if !hasDeadline {
         conditions.remove("Progressing")
-      } else if created != nil {
+      } else if plan.createdName != nil {
         secondsLeft = deployment.progressDeadlineSeconds
       } else {
-        secondsLeft = judgeProgress(to: object["status"], in: &conditions)
+        secondsLeft = judgeProgress(to: object["status"], retiring: retiresPods(plan), in: &conditions)
       }
       let type: String = "ReplicaFailure"
       conditions.mirror(type, from: new?.condition(type) ?? all.lazy.compactMap { $0.condition(type) }.first)
@@ -78,7 +76,8 @@ extension Rollout {
 
   /// Reports that a rollout begins, pauses or resumes. The deadline counts from then.
   private func notePhase(creating created: String?, in conditions: inout DeploymentConditions) {
-    let reason: String? = conditions["Progressing"]["reason"].string
+    let lastProgress: Value = conditions["Progressing"]
+    let reason: String? = lastProgress["reason"].string
     if let created {
       conditions.renewProgress("NewReplicaSetCreated", "Created new replica set \"\(created)\"")
     } else if deployment.isPaused {
@@ -92,10 +91,17 @@ extension Rollout {
     }
   }
 
+  private func retiresPods(_ plan: DeploymentPlan) -> Bool {
+    plan.steps.contains { step in
+      guard case .scale(let name, let size, _, _) = step else { return false }
+      return size < Rollout.sum(old.filter { $0.name == name }, "replicas")
+    }
+  }
+
   /// Gives the verdict that `kubectl rollout status` reads.
   ///
   /// - Returns: the seconds until the deadline, if one is running.
-  private func judgeProgress(to status: Value, in conditions: inout DeploymentConditions) -> Int64? {
+  private func judgeProgress(to status: Value, retiring: Bool, in conditions: inout DeploymentConditions) -> Int64? {
     func gain(_ field: String) -> Int64 {
       (status[field].integer ?? 0) - (deployment.object["status"][field].integer ?? 0)
     }
@@ -109,7 +115,9 @@ extension Rollout {
       return nil
     }
     let oldPodsGone: Int64 = gain("updatedReplicas") - gain("replicas")
-    if max(oldPodsGone, gain("updatedReplicas"), gain("readyReplicas"), gain("availableReplicas")) > 0 {
+    // `kubectl rollout status` right after an undo must not see the failure that was undone.
+    let isRecovering: Bool = retiring && condition["reason"] == "ProgressDeadlineExceeded"
+    if isRecovering || max(oldPodsGone, gain("updatedReplicas"), gain("readyReplicas"), gain("availableReplicas")) > 0 {
       conditions.renewProgress("ReplicaSetUpdated", "\(subject) is progressing.")
       return deployment.progressDeadlineSeconds
     }

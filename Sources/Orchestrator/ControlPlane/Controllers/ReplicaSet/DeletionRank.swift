@@ -13,7 +13,7 @@ struct DeletionRank: Comparable {
   private let criteria: [Int]
 
   /// - Parameter podsOnNode: the active pods of the same Deployment on the pod's node.
-  init(_ pod: PodView, podsOnNode: Int, now: Timestamp) {
+  init(_ pod: PodView, podsOnNode: Int, minReadySeconds: Int64, now: Timestamp) {
     func magnitude(since time: Timestamp?) -> Int {
       guard let time else { return -2 }
       return time < now ? Int((now.since(time) / Duration.nanoseconds(1)).exponent) : -1
@@ -26,9 +26,11 @@ struct DeletionRank: Comparable {
     let timeReady: Int = pod.isReady ? magnitude(since: pod.condition("Ready")?["lastTransitionTime"].timestamp) : 0
     let sidecarRestarts: Int = restarts(
       status["initContainerStatuses"].elements.filter { sidecars.contains($0["name"]) })
+    // Similar ages must not cost a rollout the pod that it counts as available.
+    let available: Int = pod.isAvailable(minReadySeconds: minReadySeconds, now: now) ? 1 : 0
     (name, uid) = (pod.name, pod.uid)
     criteria = [
-      pod.nodeName.isEmpty ? 0 : 1, phase, pod.isReady ? 1 : 0, Int(cost), -podsOnNode, timeReady,
+      pod.nodeName.isEmpty ? 0 : 1, phase, pod.isReady ? 1 : 0, Int(cost), -podsOnNode, available, timeReady,
       -restarts(status["containerStatuses"].elements), -sidecarRestarts, magnitude(since: pod.creationTime),
     ]
   }

@@ -58,8 +58,10 @@ public struct ReplicaSetPlan: Sendable, Equatable {
         let neighbours: [PodView] =
           set.controllerUID == nil ? [] : active + siblings().filter { !$0.isBeingDeleted && !$0.isFinished }
         let crowds = Dictionary(grouping: neighbours, by: \.nodeName).mapValues(\.count)
-        plan.delete = active.map { DeletionRank($0, podsOnNode: crowds[$0.nodeName] ?? 0, now: now) }
-          .sorted().prefix(count).map(\.name)
+        plan.delete = active.map {
+          DeletionRank($0, podsOnNode: crowds[$0.nodeName] ?? 0, minReadySeconds: set.minReadySeconds, now: now)
+        }
+        .sorted().prefix(count).map(\.name)
       }
     }
     let template = LabelSelector(labels: set.template["metadata"]["labels"])
