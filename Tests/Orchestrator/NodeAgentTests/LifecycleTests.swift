@@ -35,6 +35,8 @@ import Testing
 /// | `slow a` / `found a` | its pull hangs, goes on |
 /// | `unrecord a` | the runtime has it as created again |
 /// | `set spec.hostNetwork true` | a field of the pod, as JSON with single quotes |
+/// | `rewind a` | it runs again, to be given another exit |
+/// | `upgrade` | the node has the newest version |
 /// | `quietly` | `settle`, without printing |
 /// | `show podIP conditions.2` | fields of the status |
 /// | `status` | the whole status as JSON |
@@ -79,6 +81,8 @@ struct LifecycleWorld {
       lifecycle.postStartResults[newest(command.arguments[0])] =
         command.arguments[1] == "ok" ? .succeeded : .failed("no")
     case "unrecord": change(newest(command.arguments[0])) { $0.state = .created }
+    case "rewind": change(newest(command.arguments[0])) { $0.state = .running(since: $0.createdAt) }
+    case "upgrade": lifecycle.node.version = .newest
     case "set":
       let path = command.arguments[0].split(separator: ".").map(String.init)
       pod[path[0]][path[1]] = try Value(json: Array(command.arguments[1].replacing("'", with: "\"").utf8))

@@ -29,6 +29,7 @@ final class ScriptedAPI: PodAPI {
     var version = 1
     /// Whether statuses get no answer.
     var isSilent = false
+    var refusesSecrets = false
   }
   let state: Mutex<State>
 
@@ -38,7 +39,8 @@ final class ScriptedAPI: PodAPI {
     state.withLock { $0.configMaps[name] }
   }
   func secret(namespace: String, name: String) async throws -> Value? {
-    state.withLock { $0.secrets[name] }
+    if state.withLock({ $0.refusesSecrets }) { throw PreparationError("connection refused") }
+    return state.withLock { $0.secrets[name] }
   }
   func volume(ofClaim name: String, for pod: PodManifest) async throws -> Value {
     guard let volume = state.withLock({ $0.volumes[name] }) else {
@@ -282,7 +284,7 @@ struct PodWorkerTests {
 
       // The volume that both share lies on the node.
       let shared = fixture.root + "/agent/pods/uid-whole/volumes/shared/die"
-      api.state.withLock { $0.isSilent = true }
+      api.state.withLock { ($0.isSilent, $0.refusesSecrets) = (true, true) }
       try Disk.write([], to: shared)
       try await wait("a restart without the API", seconds: 9) { api.events.count { $0 == "Started" } == 3 }
       api.state.withLock { $0.isSilent = false }
@@ -401,7 +403,8 @@ struct PodWorkerTests {
       container(name, "trap 'echo \(name) >> /v/order; exit 0' TERM; touch /v/\(name); sleep 1000 & wait")
     }
     var (work, sidecar) = (polite("work"), polite("sidecar"))
-    work["lifecycle"] = ["preStop": ["exec": ["command": ["sh", "-c", "echo hook >> /v/order"]]]]
+    let hook: Value = "echo hook >> /v/order; until [ -e /v/go ]; do sleep 0.02; done"
+    work["lifecycle"] = ["preStop": ["exec": ["command": ["sh", "-c", hook]]]]
     sidecar["restartPolicy"] = "Always"
     let spec: Value = [
       "restartPolicy": "Never", "terminationGracePeriodSeconds": 600, "volumes": [["name": "v", "emptyDir": [:]]],
@@ -413,6 +416,11 @@ struct PodWorkerTests {
       try await wait("running") { Disk.names(in: volume).count == 2 && api.pod["status"]["phase"] == "Running" }
       await fixture.runtime.beginShutdown()
       await worker.shutDown(graceSeconds: 600)
+      // Less time doesn't begin the hook again.
+      try await wait("the hook") { Disk.exists(volume + "/order") }
+      await worker.shutDown(graceSeconds: 300)
+      try await wait("the second stop") { api.events.count { $0 == "Killing" } == 2 }
+      try Disk.write([], to: volume + "/go")
       try await wait("the end") { api.pod["status"]["phase"] != "Running" }
       #expect(NodeFiles.text(volume + "/order") == "hook\nwork\nsidecar\n")
       let status = api.pod["status"]
@@ -553,13 +561,16 @@ struct PodWorkerTests {
       manifest(
         "imageless",
         [
+          "imagePullSecrets": [["name": "x"], ["name": "y"]],
           "containers": [
             ["name": "a", "image": "127.0.0.1:1/nothing:1"],
             ["name": "b", "image": "NOT A NAME"],
             ["name": "c", "image": "nothing", "imagePullPolicy": "Never"],
           ]
         ]))
+    api.state.withLock { $0.refusesSecrets = true }
     try await run(api, fixture) { _ in
+      try await wait("one event for both Secrets") { api.messages.contains { $0.contains("pull secrets (x, y)") } }
       try await wait("errors") {
         let reasons = api.pod["status"]["containerStatuses"].elements.map {
           $0["state"]["waiting"]["reason"].string
@@ -750,6 +761,7 @@ extension PodWorkerTests {
       try await Task.sleep(for: .milliseconds(100))
       #expect(text("a") == "2")
       await worker.markGone()
+      try await wait("its event") { api.events.contains("Killing") }
       // What comes late changes nothing of that.
       await worker.update(api.change { $0["metadata"]["labels"]["app"] = "late" })
       try await wait("gone") { fixture.leftovers() == [] }

@@ -49,7 +49,8 @@ extension PodLifecycle {
         {
           initIsDone = index < reached
         }
-      case .exited(let exit) where !container.isSidecar && exit.completesInitialization && plan.sandbox != nil:
+      case .exited(let exit)
+      where !container.isSidecar && plan.sandbox != nil && (exit.completesInitialization || index < reached):
         break
       case .exited(let exit) where container.restartPolicy == .never && container.action(after: exit.code) == nil:
         // After a success the sandbox is lost. A pod in which nothing restarts must not initialize twice.

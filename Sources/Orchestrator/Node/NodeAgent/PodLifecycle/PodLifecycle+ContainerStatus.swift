@@ -31,8 +31,7 @@ extension PodLifecycle {
     status["lastState"] =
       last.map { ["terminated": Self.terminated($0, plan.pod)] } ?? Self.lastState(from: known, before: latest)
     let hasSucceeded =
-      isInit && !container.isSidecar
-      && latest.map { $0.exit?.completesInitialization == true && !plan.isSuperseded($0) } ?? false
+      isInit && !container.isSidecar && latest.map { $0.exit?.code == 0 && !plan.isSuperseded($0) } ?? false
     let isReady = isRunning && shutdownGraceSeconds == nil && (latest.map { probes.isReady($0.id) } ?? false)
     status["ready"] = Value(isReady && (!isInit || container.isSidecar) || hasSucceeded)
     status["restartCount"] = Value(

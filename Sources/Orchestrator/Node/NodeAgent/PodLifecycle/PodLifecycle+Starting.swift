@@ -4,7 +4,7 @@ import KubeAPI
 /// The time from the decision to start a container until its postStart hook has succeeded.
 ///
 /// Until then the container is reported as waiting, isn't probed, and holds up the containers after it. So a status
-/// that says `running` also tells the next agent that the hook has succeeded; without one, that agent runs it again.
+/// that says `running` also shows the next agent that the hook has succeeded; without one, that agent runs it again.
 extension PodLifecycle {
   enum HookResult: Sendable, Equatable {
     case succeeded

@@ -141,7 +141,8 @@ extension PodLifecycle {
 
     let isFinal = phase == "Succeeded" || phase == "Failed"
     let incomplete: [Value] = zip(plan.pod.initContainers, initStatuses)
-      .filter { $1[$0.isSidecar ? "started" : "ready"] != true }.map(\.1)
+      .filter { $1[$0.isSidecar ? "started" : "ready"] != true || $1["state"]["terminated"]["reason"] == "OOMKilled" }
+      .map(\.1)
     let staysInitialized: Bool = plan.round > 0 || isFinal || node.version.has(.restartAllContainersOnContainerExits)
     // Once one of the others has run the pod counts as initialized, whatever becomes of its sidecars.
     let hasBegun = statuses.contains { !$0["state"]["running"].isNull || !$0["state"]["terminated"].isNull }

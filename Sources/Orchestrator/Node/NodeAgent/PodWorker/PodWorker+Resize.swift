@@ -1,4 +1,5 @@
 import Containers
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
@@ -12,13 +13,19 @@ extension PodWorker {
     guard !isGone, !pod.isDeleted, !["Succeeded", "Failed"].contains(pod.recordedPhase),
       lifecycle.wantsResize(pod, environment.runtime.pods(uid: pod.uid))
     else { return nil }
-    await runInBackground(.resize) { await $0.askForResize() }
+    // A slow answer wakes the loop, which must not repeat the request at once.
+    if lastResizeRequest.map({ $0.asked != PodAllocation(askedBy: pod.object) || $0.end + Limits.retry <= .now })
+      ?? true
+    {
+      await runInBackground(.resize) { await $0.askForResize() }
+    }
     return Timestamp.wallClock().adding(lifecycle.pendingResize == nil ? Limits.retry : Limits.resizeInterval)
   }
 
   private func askForResize() async {
     // A newer object may come meanwhile; it is asked for next.
     let asking = pod
+    defer { lastResizeRequest = (PodAllocation(askedBy: asking.object), .now) }
     do {
       let verdict = try await environment.admission?.resize(of: asking) ?? .granted
       if let announcement = lifecycle.resizeJudged(verdict, of: asking) { announce(announcement) }

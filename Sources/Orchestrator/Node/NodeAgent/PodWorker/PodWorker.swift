@@ -88,6 +88,8 @@ actor PodWorker {
   /// The starts that are under way, by container name.
   var starts: [String: Start] = [:]
   var nextImageLookup: MonotonicTime?
+  /// What the node was last asked to grant, and when that ended.
+  var lastResizeRequest: (asked: PodAllocation, end: MonotonicTime)?
   /// The images of `image` volumes, by volume name: all containers see the same files, even if the tag moves.
   var volumeImages: [String: Image] = [:]
   /// A hook stays here after its end, so that it runs once for a container.
