@@ -103,7 +103,7 @@ final class SchedulingLoop: Sendable {
     pods.addHandler { [weak self] in self?.podChanged($0) }
   }
 
-  private var informers: [Informer] { [pods, nodes, namespaces, budgets, services] + controllers + volumes.informers }
+  private var informers: [Informer] { [pods, nodes, namespaces, budgets] + volumes.informers }
 
   func run() async {
     SchedulerMetrics.followPending(
@@ -121,7 +121,8 @@ final class SchedulingLoop: Sendable {
       name: "binder", queue: bindings, workers: Limits.concurrentBindings, log: log
     ) { [self] in try await bind($0) }
     await withTaskGroup(of: Void.self) { group in
-      for informer in informers { group.addTask { await informer.run() } }
+      // Services and controllers only refine a score, so a scheduler that may not list them still works.
+      for informer in [services] + controllers + informers { group.addTask { await informer.run() } }
       for informer in informers { await informer.waitUntilSynced() }
       queueWaitingPods()
       group.addTask { await reconciler.run() }
