@@ -17,6 +17,7 @@ import Testing
 /// | `service web label=KEY …` | a service with that label |
 /// | `zone east` | where this node is |
 /// | `unreachable n2 192.0.2.12/32` | nodes that don't answer, and their networks; `@-` is an endpoint without a node |
+/// | `cni` | a CNI plug-in connects this node's pods |
 /// | `lost` | the endpoints whose connections are cut |
 /// | `remove web` | service and slice |
 /// | `blocks 10.96.0.0/12 …` | ServiceCIDRs, each with one block |
@@ -96,6 +97,7 @@ struct RuleWorld {
     case "clients":
       place.nodeIPs = [name].compactMap { IPAddress($0) }
       return rules.ports.values.map { "\($0.externalAddresses) for \($0.clientNetworks)" }.joined()
+    case "cni": place.usesCNI = true
     case "zone": place.zone = name
     case "unreachable":
       let words = command.bareArguments.map { String($0) }

@@ -10,6 +10,7 @@ import Primitives
 ///   map   guarded              ──▶ chain g-ID: drops clients that a load balancer's address isn't for
 ///   set   closed, closedPorts      what nobody serves: TCP is reset at once, the rest refused
 ///   set   served                   addresses of services: their other ports are refused, too
+///   set   pluginServices           those whose pods a CNI plug-in connects (``ServicePort/hasPluginPods``)
 ///   chain loopback                 keeps others away from 127.0.0.0/8 (``LoopbackRouting``)
 ///   set   networks                 what is left of these is nobody's yet, and dropped
 ///   chain postrouting          ──▶ masquerade what must come back through this node: a pod that reaches
@@ -79,6 +80,7 @@ public struct NftScript {
     add("add set \(table) closed { type \(ip.addressType) . inet_proto . inet_service ; }")
     add("add set \(table) closedPorts { type inet_proto . inet_service ; }")
     add("add set \(table) served { type \(ip.addressType) ; }")
+    add("add set \(table) pluginServices { type \(ip.addressType) ; }")
     add("add set \(table) networks { type \(ip.addressType) ; flags interval ; }")
     add("add set \(table) hairpin { type \(ip.addressType) . \(ip.addressType) ; }")
     add("add set \(table) pods { type \(ip.addressType) ; flags interval ; }")
@@ -133,9 +135,10 @@ public struct NftScript {
       // What comes from outside to a ClusterIP was led on here, so its answer must come back here. What others have
       // translated, such as a plug-in's host ports, keeps its source. The node itself counts as outside: it has chosen
       // its source by the route to the ClusterIP, and an endpoint behind another interface may have no way back.
-      add(
-        "add rule \(table) postrouting ct status dnat ct original \(ip) daddr @served "
-          + "\(ip) saddr != \(pods) \(Self.masquerade)")
+      let outsider: String = "ct status dnat ct original \(ip) daddr @served \(ip) saddr != \(pods)"
+      for reason in ["\(ip) daddr \(pods)", "fib saddr type local", "ct original \(ip) daddr != @pluginServices"] {
+        add("add rule \(table) postrouting \(outsider) \(reason) \(Self.masquerade)")
+      }
       // To the world outside, pods' addresses mean nothing.
       add("add rule \(table) postrouting \(ip) saddr \(pods) \(ip) daddr != \(pods) masquerade")
     }
@@ -172,6 +175,7 @@ public struct NftScript {
       for (id, port) in rules.ports.sorted(by: { $0.key > $1.key }) {
         for address in port.clusterAddresses {
           byContainer["served", default: [:]][address] = address
+          if port.hasPluginPods { byContainer["pluginServices", default: [:]][address] = address }
           put(port.targets, "addresses", "closed", "\(address) . \(port.key(port.port))", "s-\(id)", port)
         }
         for address in port.externalAddresses {
@@ -242,7 +246,9 @@ public struct NftScript {
     }
     let before = Elements(old).byContainer
     let after = Elements(new).byContainer
-    for container in ["guarded", "addresses", "nodePorts", "closed", "closedPorts", "served", "networks", "hairpin"] {
+    for container in [
+      "guarded", "addresses", "nodePorts", "closed", "closedPorts", "served", "pluginServices", "networks", "hairpin",
+    ] {
       let mine = before[container] ?? [:]
       let theirs = after[container] ?? [:]
       let gone = mine.filter { theirs[$0.key] != $0.value }.keys.sorted()

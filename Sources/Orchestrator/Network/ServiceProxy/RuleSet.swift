@@ -96,6 +96,9 @@ public struct ServicePort: Equatable, Sendable {
   public var lost: Set<Target> = []
   /// Of all its addresses and targets.
   public var family: IPFamily = .v4
+  /// Whether a CNI plug-in connects the pods behind it. The plug-in's addresses may lie outside the cluster CIDR, so a
+  /// client from there may be a pod too, whose address network policies must see.
+  var hasPluginPods: Bool = false
 
   /// All that packets may be led to.
   var reachable: Set<Target> { Set(targets + externalTargets + (insiderTargets ?? [])) }
@@ -130,6 +133,7 @@ public struct NodePlace: Equatable, Sendable {
   var gateways: [String] = []
   /// The Node's internal addresses.
   var nodeIPs: [IPAddress] = []
+  var usesCNI: Bool = false
   var unreachable: UnreachableNodes = UnreachableNodes()
 
   static let loopback = "127.0.0.1"
@@ -147,6 +151,7 @@ public struct NodePlace: Equatable, Sendable {
     self.reservedPorts = reservedPorts.union(MachinePorts.all(of: node))
     nodeIPs = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
       .compactMap { IPAddress($0["address"].string ?? "") }
+    usesCNI = NameServerLink.address(of: node) != nil
     tunnelPort = MachinePorts.tunnel(of: node)
     // A service on port 53 must take neither the pods' name server nor the machine's resolver.
     let gateways = CIDR.allAssigned(to: node).map(\.gateway) + [NameServerLink.address(of: node)].compactMap { $0 }
@@ -220,6 +225,8 @@ extension RuleSet {
     let affinity: Int64? =
       spec["sessionAffinity"].string == "ClientIP"
       ? spec["sessionAffinityConfig"]["clientIP"]["timeoutSeconds"].integer ?? 10_800 : nil
+    let hasPluginPods: Bool =
+      place.usesCNI && slices.contains { $0["endpoints"].elements.contains { $0["targetRef"]["kind"] == "Pod" } }
     return spec["ports"].elements.compactMap { port in
       guard let number = port["port"].int, (1...65_535).contains(number),
         let transport = ServicePort.Transport(
@@ -248,6 +255,7 @@ extension RuleSet {
         family: family)
       if internalIsLocal, externalIsLocal { compiled.insiderTargets = endpoints.targets(near: place) }
       compiled.others = endpoints.serving.subtracting(compiled.reachable).sorted()
+      compiled.hasPluginPods = hasPluginPods
       return compiled
     }
   }
