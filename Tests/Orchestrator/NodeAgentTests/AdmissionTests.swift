@@ -78,6 +78,21 @@ import Testing
     #expect(try await reason(pod("q", port: 2)) == nil)
   }
 
+  @Test func `the Node is read no older than the binding, and pressure is the first objection`() async throws {
+    let pressure: PressureState = PressureState()
+    let admission: PodAdmission = PodAdmission(
+      sysctls: SysctlAllowlist(), node: { $0 == "7" ? Self.node : [:] }, pods: { [] }, pressure: pressure)
+    var object: Value = pod("p", ["nodeSelector": ["disk": "fast"]])
+    object["metadata"]["resourceVersion"] = "7"
+    var reasons: [String?] = [try await admission.rejection(of: PodManifest(object))?.reason]
+    object["spec"]["securityContext"]["sysctls"] = [["name": "kernel.sem"]]
+    for conditions: Set<Pressure> in [[], [.disk]] {
+      pressure.set(conditions)
+      reasons.append(try await admission.rejection(of: PodManifest(object))?.reason)
+    }
+    #expect(reasons == [nil, "SysctlForbidden", "Evicted"])
+  }
+
   @Test func `a resize has to fit beside what others were promised`() async throws {
     var other = pod("other", cpu: "2", hasBegun: true)
     // It asks for more than it has got.
