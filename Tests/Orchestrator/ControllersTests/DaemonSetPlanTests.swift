@@ -21,7 +21,8 @@ import Testing
       DaemonSetPlan.decide(set, pods: [], nodes: [], hash: "new", now: .distantPast).status["collisionCount"] == 2)
   }
 
-  /// Each item is a node, named from `a` on, with its pods. The pods of `a` are `a0`, `a1` and so on.
+  /// Each item is a node, named from `a` on, with its pods. The pods of `a` are `a0`, `a1` and so on. All have the
+  /// set's template generation, which must not make an old pod count as updated.
   private func decide(_ row: SetCase) -> DaemonSetPlan {
     var (nodes, pods): ([NodeView], [PodView]) = ([], [])
     for (name, words) in zip(["a", "b", "c", "d"], row.items) {
@@ -32,6 +33,8 @@ import Testing
       for (index, word) in words.filter({ $0.hasPrefix("old") || $0.hasPrefix("new") }).enumerated() {
         var pod: Value = SetCase.pod(word, name: "\(name)\(index)")
         pod["spec"] = DaemonSetPlan.pod(of: AnyObjectView([:]), node: name, hash: "")["spec"]
+        pod["metadata"]["labels"][DaemonSetPlan.generationLabel] = DaemonSetPlan.templateGeneration(
+          of: AnyObjectView(row.set))
         if !word.hasSuffix("Pending") { pod["spec"]["nodeName"] = Value(name) }
         pods.append(PodView(pod))
       }

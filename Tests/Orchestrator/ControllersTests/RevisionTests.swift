@@ -52,6 +52,16 @@ struct RevisionTests {
     #expect(plan.renumber?.number == 2)
   }
 
+  @Test("has its set's annotations, and another name after a collision")
+  func collision() {
+    var set: Value = owner.object
+    set["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = "{}"
+    set["status"]["collisionCount"] = 1
+    let plan: RevisionPlan = RevisionPlan.decide(AnyObjectView(set), revisions: [], used: [])
+    #expect(plan.create?["metadata"]["annotations"] == set["metadata"]["annotations"])
+    #expect(plan.currentName != RevisionPlan.decide(owner, revisions: [], used: []).currentName)
+  }
+
   @Test("is known again, also where an earlier version wrote it")
   func known() throws {
     var template = owner.object["spec"]["template"]

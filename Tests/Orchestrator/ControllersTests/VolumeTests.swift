@@ -80,6 +80,7 @@ struct VolumeTests {
     let reference: Value = ["name": "data", "namespace": "team"]
     let volumes = [Self.volume("free", "2Gi"), Self.volume("kept", "3Gi", class: "tapes", claim: reference)]
     #expect(decide(Self.claim(), volumes) == "bind kept")
+    #expect(decide(Self.claim(volume: "kept", phase: "Lost"), volumes) == "bind kept")
     let misfits: [Value] = [
       ["resources": ["requests": ["storage": "4Gi"]]], ["accessModes": ["ReadWriteMany"]], ["volumeMode": "Block"],
       ["volumeAttributesClassName": "gold"],

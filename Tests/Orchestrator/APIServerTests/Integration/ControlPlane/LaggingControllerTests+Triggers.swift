@@ -58,6 +58,63 @@ extension LaggingControllerTests {
     }
   }
 
+  @Test func `corrects claims' phases, reports a reserved misfit, and frees an unused volume`() async throws {
+    try await withContext { context, api in
+      var claim: Value = ["metadata": ["name": "free"], "spec": ["accessModes": ["ReadWriteOnce"]]]
+      var volume: Value = claim
+      claim["spec"]["resources"]["requests"]["storage"] = "2Gi"
+      var mislabelled: Value = try await add(.volumeClaims, claim, context)
+      mislabelled["status"]["phase"] = "Bound"
+      context.informer(.volumeClaims).store(try await api.update(.volumeClaims, mislabelled, subresource: "status"))
+      claim["metadata"] = ["name": "held", "annotations": [VolumeClaimView.bindCompletedKey: "yes"]]
+      try await add(.volumeClaims, claim, context)
+      var user: Value = pod(["name": "user"], node: "n")
+      user["spec"]["volumes"] = [["name": "v", "persistentVolumeClaim": ["claimName": "held"]]]
+      try await add(.pods, user, context)
+      context.informer(.volumeClaims).store(try await api.delete(.volumeClaims, namespace: "default", name: "held"))
+      (volume["spec"]["capacity"]["storage"], volume["spec"]["hostPath"]["path"]) = ("1Gi", "/data")
+      try await add(.volumes, volume, context)
+      var unused: Value = try await api.delete(.volumes, name: "free")
+      unused["status"]["phase"] = "Available"
+      context.informer(.volumes).store(unused)
+      (volume["metadata"]["name"], volume["spec"]["claimRef"]) = ("small", ["namespace": "default", "name": "free"])
+      try await add(.volumes, volume, context)
+      try await run([VolumeController(context).run]) {
+        let lists: [Value] = try await [api.list(.volumeClaims), api.list(.volumes)]
+        return lists.flatMap { $0["items"].elements }.map { $0["status"]["phase"] } == ["Pending", "Lost", "Available"]
+      }
+      #expect(try await messages(context).contains { $0.hasSuffix("requested PV is too small") })
+    }
+  }
+
+  @Test func `recreates a pending pod's claim, and reports a pod that lacks one`() async throws {
+    try await withContext { context, api in
+      var set: Value = try await add(.statefulSets, workload, context)
+      var adopted: Value = StatefulSetPlan.pod(of: AnyObjectView(set), 0, template: [:], revision: "")
+      adopted["status"]["phase"] = "Pending"
+      let spec: Value = ["accessModes": ["ReadWriteOnce"], "resources": ["requests": ["storage": "1Gi"]]]
+      set["spec"]["volumeClaimTemplates"] = [["metadata": ["name": "data"], "spec": spec]]
+      try await StatefulSetController.keepClaims(
+        of: [PodView(adopted)], reached: ["web-0"], AnyObjectView(set), context)
+      let expected: [String] = [
+        "Create Claim data-web-0 Pod web-0 in StatefulSet web success",
+        "Pod web-0 lacks the claim data-web-0, and gets it when the pod is replaced",
+      ]
+      #expect(try await messages(context).sorted() == expected)
+    }
+  }
+
+  @Test func `makes no revision for a set that was deleted and has orphaned its own`() async throws {
+    try await withContext { context, api in
+      let set: AnyObjectView = AnyObjectView(try await add(.daemonSets, workload, context))
+      var orphan: Value = try #require(RevisionPlan.decide(set, revisions: [], used: []).create)
+      orphan["metadata"].remove("ownerReferences")
+      try await add(.controllerRevisions, orphan, context)
+      try await api.delete(.daemonSets, namespace: "default", name: "web")
+      await #expect(throws: StatusError.self) { try await RevisionPlan.make(for: set, .daemonSets, used: [], context) }
+    }
+  }
+
   @Test func `records no Event for an empty Deployment, a sound daemon, or a tolerated taint`() async throws {
     try await withContext { context, api in
       var empty = workload
