@@ -41,7 +41,10 @@ extension DeviceManager {
     guard let claims, claims.client.servedVersion.has(.resourceHealthStatus) else { return status }
     var status: Value = status
     for (key, containers) in [("initContainerStatuses", pod.initContainers), ("containerStatuses", pod.containers)] {
-      for (index, container) in zip(status[key].elements.indices, containers) {
+      for container in containers {
+        guard let index: Int = status[key].elements.firstIndex(where: { $0["name"] == container["name"] }) else {
+          continue
+        }
         let name: String = container["name"].string ?? ""
         var entries: [DeviceHealth.Entry] = await claims.health(of: container, in: pod)
         for one in ledger.assignments where one.request.pod == pod.uid && one.request.container == name {
