@@ -12,6 +12,9 @@ SERVE = f"""mkdir -p /www/cgi-bin; echo $POD >/www/index.html
 printf '#!/bin/sh\\necho; echo $REMOTE_ADDR' >/www/cgi-bin/source; chmod +x /www/cgi-bin/source
 httpd -p 0.0.0.0:{PORT} -h /www"""
 OWN_SERVER = {"httpGet": {"port": PORT}}
+# A readiness probe for cases about restarts. A kubelet may or may not report a restart of under a second as unready.
+NEVER_READY = {"tcpSocket": {"port": 1}}
+# For `on_term`.
 IGNORE = ":"
 
 

@@ -1,6 +1,6 @@
 """When probes run, what counts as their failure, and what follows from it."""
 
-from containers import IGNORE, OWN_SERVER, PORT, SERVE, container, on_first_starts, probe, shell
+from containers import IGNORE, NEVER_READY, OWN_SERVER, PORT, SERVE, container, on_first_starts, probe, shell
 from scenario import Run, case
 
 
@@ -110,7 +110,7 @@ def probe_headers(run: Run) -> None:
 def grace_period_of_a_probe(run: Run) -> None:
     liveness = probe(shell("[ ! -e /hung ]"), 2, terminationGracePeriodSeconds=8)
     run.pod(container(on_first_starts(1, "pause 5; touch /hung"), on_term=IGNORE, livenessProbe=liveness,
-                      lifecycle={"preStop": shell("report preStop")}))
+                      readinessProbe=NEVER_READY, lifecycle={"preStop": shell("report preStop")}))
 
 
 @case(20)

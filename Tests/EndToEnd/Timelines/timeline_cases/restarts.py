@@ -1,38 +1,38 @@
 """Restarts and their back-off, also while the registry, the API or the agent is away."""
 
-from containers import OWN_SERVER, SERVE, container, on_first_starts, probe, shell, sidecar
+from containers import NEVER_READY, OWN_SERVER, SERVE, container, on_first_starts, probe, shell, sidecar
 from scenario import Run, case
 
 
 @case(85, slack=12)
 def crash_loop(run: Run) -> None:
     """A kubelet notices the end of a back-off only at its next retry, every 10 to 15 s."""
-    run.pod(container(on_first_starts(3, "pause 4; exit 1"), readinessProbe=probe(OWN_SERVER, 10)))
+    run.pod(container(on_first_starts(3, "pause 4; exit 1"), readinessProbe=NEVER_READY))
 
 
 @case(90)
 def hung_container(run: Run) -> None:
     """Each attempt runs for longer than the back-off that follows it."""
     run.pod(container(on_first_starts(3, "pause 23; touch /hung"), on_term="exit 1", livenessProbe=probe(shell("[ ! -e /hung ]")),
-                      readinessProbe=probe(OWN_SERVER, 20)))
+                      readinessProbe=NEVER_READY))
 
 
 @case(18)
 def restart_policies(run: Run) -> None:
     for name, policy, code in ("always", "Always", 0), ("completed", "OnFailure", 0), ("retried", "OnFailure", 1):
-        run.pod(container(on_first_starts(1, f"pause 6; exit {code}"), readinessProbe=probe(shell("sleep 2"), 3)), name=name, restartPolicy=policy)
+        run.pod(container(on_first_starts(1, f"pause 6; exit {code}"), readinessProbe=NEVER_READY), name=name, restartPolicy=policy)
 
 
 @case(20)
 def clean_exit_after_a_failed_probe(run: Run) -> None:
     for policy in "Never", "OnFailure":
-        hangs = container(on_first_starts(1, "pause 6; touch /hung"), livenessProbe=probe(shell("[ ! -e /hung ]")), readinessProbe=probe(OWN_SERVER, 10))
+        hangs = container(on_first_starts(1, "pause 6; touch /hung"), livenessProbe=probe(shell("[ ! -e /hung ]")), readinessProbe=NEVER_READY)
         run.pod(hangs, name=policy.lower(), restartPolicy=policy)
 
 
 @case(22)
 def deletion_during_a_back_off(run: Run) -> None:
-    run.pod(container("pause 3; exit 1", readinessProbe=probe(OWN_SERVER, 10)))
+    run.pod(container("pause 3; exit 1", readinessProbe=NEVER_READY))
     run.patch({"metadata": {"finalizers": ["shop.example/keep"]}})
     run.at(12)
     run.delete()
@@ -66,8 +66,7 @@ def dead_server_during_a_slow_pull(run: Run) -> None:
 def silent_api(run: Run) -> None:
     address = run.service(selector={"pod": "server"})["clusterIP"]
     run.pod(container(SERVE), name="server")
-    never_ready = {"readinessProbe": probe(OWN_SERVER, 10)}
-    run.pod(container(on_first_starts(1, "pause 10; exit 1"), "crashes", **never_ready),
+    run.pod(container(on_first_starts(1, "pause 10; exit 1"), "crashes", readinessProbe=NEVER_READY),
             container(on_first_starts(1, "pause 16; touch /hung"), "hangs", livenessProbe=probe(shell("[ ! -e /hung ]"))))
     run.at(6)
     run.poll(address)

@@ -1,6 +1,6 @@
 """Who answers through a Service, and from when."""
 
-from containers import IGNORE, PORT, SERVE, container, poll, probe
+from containers import IGNORE, NEVER_READY, SERVE, container, poll, probe
 from scenario import Run, case
 
 
@@ -60,7 +60,7 @@ def source_addresses(run: Run) -> None:
 def edited_service(run: Run) -> None:
     address = run.service(selector={"pod": "blue"}, sessionAffinity="ClientIP")["clusterIP"]
     run.pod(container(SERVE), name="blue")
-    run.pod(container(SERVE, readinessProbe=probe({"tcpSocket": {"port": PORT + 1}}, 10)), name="unready")
+    run.pod(container(SERVE, readinessProbe=NEVER_READY), name="unready")
     run.at(5)
     run.poll(address)
     run.at(12)
@@ -73,12 +73,13 @@ def edited_service(run: Run) -> None:
 
 @case(30)
 def session_affinity(run: Run) -> None:
-    address, first = run.service(sessionAffinity="ClientIP")["clusterIP"], run.target("first")
+    address, first, second = run.service(sessionAffinity="ClientIP")["clusterIP"], run.target("first"), run.target("second", status=500)
     run.pod(container(SERVE, readinessProbe=probe(first)), name="first")
+    run.pod(container(SERVE, readinessProbe=probe(second)), name="second")
     run.at(4)
     run.poll(address)
     run.at(7)
-    run.pod(container(SERVE), name="second")
+    second.status = 200
     run.at(19)
     first.status = 500
 

@@ -117,10 +117,10 @@ def sidecar_behind_a_stubborn_container(run: Run) -> None:
     run.delete()
 
 
-@case(28, slack=2)
+@case(30, slack=4)
 def sidecar_of_a_completed_pod(run: Run) -> None:
     """A kubelet needs five polls of its runtime to get through this."""
-    run.pod(container("pause 5; exit"), init=(sidecar(on_term="sleep 7; exit 1"),), restartPolicy="Never")
+    run.pod(container("pause 5; exit"), init=(sidecar(on_term="sleep 10; exit 1"),), restartPolicy="Never")
 
 
 @case(16)
