@@ -205,9 +205,21 @@ struct GarbageCollector: Sendable {
         try await context.remove(finalizer: "orphan", from: view, item.type)
       } else if view.finalizers.contains("foregroundDeletion") {
         guard try await search.uncached().isEmpty else { return queue.add(item, after: .seconds(1)) }
-        if releaseBlocks(of: view, informers, queue) {
-          try await context.remove(finalizer: "foregroundDeletion", from: view, item.type)
+        let (living, isBlocked): ([Reference], Bool) = awaitedDependents(of: view, informers)
+        if isBlocked {
+          for dependent in living { queue.add(dependent) }
+          return
         }
+        // Without the finalizer, an owner that another finalizer holds counts as alive. So dependents that don't block
+        // get their turn first, though a failure doesn't keep the owner.
+        for dependent in living {
+          do {
+            try await reconcile(dependent, kinds, departed, queue, context, events)
+          } catch let error as StatusError {
+            if error.code >= 500 { break }
+          }
+        }
+        try await context.remove(finalizer: "foregroundDeletion", from: view, item.type)
       }
       return
     }
@@ -337,7 +349,7 @@ struct GarbageCollector: Sendable {
     guard let informer = cache(of: owner, informers), informer.type.isNamespaced else { return false }
     return context.informer(.namespaces).list().contains { namespace in
       let found = informer.get(namespace: AnyObjectView(namespace).name, name: owner.name)
-      return found.map { AnyObjectView($0).uid == owner.uid } ?? false
+      return found.map { AnyObjectView($0).uid == owner.uid && ObjectKey($0).namespace != dependent.namespace } ?? false
     }
   }
 
@@ -352,24 +364,23 @@ struct GarbageCollector: Sendable {
     informers.flatMap { $0.list(index: byOwner, owner.uid).map(AnyObjectView.init) }
   }
 
-  /// Has every dependent looked at, which deletes it if it has no other owner; true once nothing blocks
-  /// the owner.
-  private static func releaseBlocks(
-    of owner: AnyObjectView, _ informers: [Informer], _ queue: WorkQueue<Reference>
-  ) -> Bool {
-    var isFree = true
+  /// The dependents that have yet to be deleted or released, and whether any dependent blocks the owner's deletion.
+  private static func awaitedDependents(
+    of owner: AnyObjectView, _ informers: [Informer]
+  ) -> (living: [Reference], isBlocked: Bool) {
+    var (living, isBlocked): ([Reference], Bool) = ([], false)
     for informer in informers {
       for dependent in informer.list(index: byOwner, owner.uid).map(AnyObjectView.init) {
         // An object of another namespace is no dependent, whatever it claims.
         guard owner.namespace.isEmpty || owner.namespace == dependent.namespace else { continue }
         if dependent.ownerReferences.contains(where: { $0.uid == owner.uid && $0.blocksDeletion }) {
-          isFree = false
+          isBlocked = true
         }
         if !dependent.isBeingDeleted {
-          queue.add(Reference(type: informer.type, key: ObjectKey(dependent.object)))
+          living.append(Reference(type: informer.type, key: ObjectKey(dependent.object)))
         }
       }
     }
-    return isFree
+    return (living, isBlocked)
   }
 }

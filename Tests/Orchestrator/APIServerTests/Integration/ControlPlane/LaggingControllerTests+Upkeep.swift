@@ -55,6 +55,22 @@ extension LaggingControllerTests {
     }
   }
 
+  @Test("deletes dependents that don't block, though another finalizer then holds their owner")
+  func heldOwner() async throws {
+    try await withContext { context, api in
+      let owner = try await add(.configMaps, #"{"metadata": {"name": "z", "finalizers": ["a.test/b"]}}"#, api)
+      var metadata: Value = ["name": "a", "ownerReferences": [OwnerReference(controller: owner).value]]
+      metadata["ownerReferences"][0]["blockOwnerDeletion"] = false
+      let dependent = try await api.create(.configMaps, namespace: "default", ["metadata": metadata])
+      let collector = collector(context, caching: [owner, dependent])
+      let deleted = try await api.delete(.configMaps, namespace: "default", name: "z", propagation: "Foreground")
+      context.informer(.configMaps).replaceAll(by: [deleted, dependent])
+      try await run([collector.runInformers, collector.run]) {
+        try await api.listMetadata(.configMaps, namespace: "default").map(\.finalizers) == [["a.test/b"]]
+      }
+    }
+  }
+
   private func collector(_ context: ControllerContext, caching maps: [Value]) -> GarbageCollector {
     for type in [ResourceType.customResourceDefinitions, .namespaces, .configMaps] {
       context.informer(type).replaceAll(by: [])
