@@ -70,7 +70,8 @@ extension JobDecision {
   }
 
   private var failure: (reason: String, message: String)? {
-    for pod in pods where job.counts(asFailed: pod) {
+    // A pod that the Job has dropped exits by its signal, which says nothing about the work.
+    for pod in pods where job.counts(asFailed: pod) && pod.finalizers.contains(JobPlan.finalizer) {
       if case .failJob = JobFailurePolicy.verdict(job, pod) {
         return ("PodFailurePolicy", JobFailurePolicy.message(job, pod))
       }
