@@ -21,6 +21,8 @@ class Difference:
         self.grade, self.topic, self.subject = self.key.split("|")
         self.our_facts, self.their_facts = self.tested["facts"][self.index], self.reference["facts"][self.index]
         self.ours, self.theirs = self.our_facts.get(self.key, []), self.their_facts.get(self.key, [])
+        # The scenario's actions up to this step.
+        self.actions = [action for step in self.tested["steps"][: self.index + 1] for action in step["actions"]]
         self.row = known.row_for(self)
 
     @property

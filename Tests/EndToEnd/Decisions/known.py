@@ -1,16 +1,103 @@
-"""The deliberate differences. Each quotes its row in the manual, and matches only the facts that the row explains."""
+"""The deliberate differences. A rule quotes its row in the manual, and accepts a `Difference` only in the situation of that row."""
 
+import json
+
+from objects import field, image
 from testkit.paths import ROOT
 
-MANUAL = ROOT / "Docs/Reference/KubernetesCompatibility.md"
-# Maps words of a row to a test of a `Difference`.
-KNOWN = {}
+MANUAL = ROOT / "Docs/Reference/KubernetesDecisions.md"
+RULES = {}
+
+
+def row(words, *topics):
+    """Registers a rule for the facts whose topic begins with one of `topics`."""
+    def register(rule):
+        RULES[words] = lambda difference: difference.topic.startswith(topics) and rule(difference)
+
+    return register
 
 
 def row_for(difference):
-    return next((row for row, matches in KNOWN.items() if matches(difference)), None)
+    return next((words for words, rule in RULES.items() if rule(difference)), None)
 
 
 def missing_rows():
     rows = [line for line in MANUAL.read_text().splitlines() if line.startswith("|")]
-    return [words for words in KNOWN if not any(words in row for row in rows)]
+    return [words for words in RULES if not any(words in one for one in rows)]
+
+
+def written(d, resource, *keys, name="app"):
+    """Returns the value that the scenario has last written to a field."""
+    values = (field(one[3], *keys) for one in reversed(d.actions) if one[0] in ("create", "patch") and one[1:3] == [resource, name])
+    return next((value for value in values if value is not None), None)
+
+
+def about(facts, topic):
+    """Returns a topic's values by subject."""
+    return {key.split("|")[2]: values for key, values in facts.items() if key.split("|")[1] == topic}
+
+
+def has_ended(portrait):
+    return portrait.split()[2] in ("Succeeded", "Failed")
+
+
+@row("`Recreate` goes on when the last running old pod is gone", "replicasets", "pods", "volumeattachments", "deployments")
+def stalled_recreation(d):
+    if written(d, "deployments", "spec", "strategy", "type") != "Recreate" or d.actions[-1] != ["stop_pods"]:
+        return False
+    remaining = [pod for pod in about(d.their_facts, "pods exists") if "unowned" not in pod]
+    is_down = all(size == ["0"] for size in about(d.their_facts, "replicasets replicas").values())
+    size = about(d.our_facts, "replicasets replicas").get("app " + image(written(d, "deployments", "spec", "template")))
+    is_due = size == [str(written(d, "deployments", "spec", "replicas"))] and not written(d, "deployments", "spec", "paused")
+    return is_down and is_due and remaining and all(map(has_ended, remaining))
+
+
+@row("a pod is up to date only if its template is", "pods", "daemonsets")
+def adopted_first_generation(d):
+    if d.actions[-2:-1] != [["delete", "daemonsets", "app", "Orphan"]]:
+        return False
+    version = image(written(d, "daemonsets", "spec", "template"))
+    generations = about(d.their_facts, "pods pod-template-generation")
+    return any("1" in values and pod.split()[1] != version and "unowned" not in pod for pod, values in generations.items())
+
+
+@row("a suspension clears `startTime` in every version", "jobs startTime")
+def suspended_start_time(d):
+    return not d.ours and written(d, "jobs", "spec", "suspend")
+
+
+@row("the newest missed time always runs", "jobs exists", "pods exists")
+def dropped_run(d):
+    schedule = written(d, "cronjobs", "spec", "schedule") or ""
+    ours, theirs = (about(facts, "cronjobs lastScheduleTime").get("app", []) for facts in (d.our_facts, d.their_facts))
+    is_forbidden = written(d, "cronjobs", "spec", "concurrencyPolicy") == "Forbid" and about(d.their_facts, "cronjobs active")
+    is_held = is_forbidden or any(written(d, "cronjobs", "spec", name) for name in ("suspend", "startingDeadlineSeconds"))
+    is_dropped = ours > theirs == [written(d, "cronjobs", "status", "lastScheduleTime", name="app/status")]
+    return schedule.endswith(("1-5", "*/3 * *", "13 * FRI")) and is_dropped and not is_held
+
+
+@row("a victim that is already terminating", "pods DisruptionTarget")
+def terminating_victim(d):
+    mark = "True PreemptionByScheduler"
+    earlier = about(d.reference["facts"][d.index - 1], "pods exists").get(d.subject, [])
+    return 0 < d.theirs.count(mark) - d.ours.count(mark) <= earlier.count("terminating")
+
+
+@row("a volume that is reserved for a claim comes first", "persistentvolumeclaims volume", "persistentvolumes claim")
+def reserved_volume(d):
+    if d.actions[-1][:2] != ["create", "persistentvolumeclaims"]:
+        return False
+    claim = d.actions[-1][2]
+    names = [json.loads(about(facts, "persistentvolumeclaims volume").get(claim, ["[null]"])[0])[-1] for facts in (d.our_facts, d.their_facts)]
+    ours, theirs = (written(d, "persistentvolumes", "spec", name=name) for name in names)
+    is_reserved = field(ours, "claimRef", "name") == claim
+    return is_reserved and theirs and len(theirs["accessModes"]) < len(ours["accessModes"]) and d.subject in (claim, *names)
+
+
+@row("an unready pod leaves them when it ends", "endpoints addresses", "endpoints notReadyAddresses", "endpointslices routes")
+def ended_endpoint(d):
+    action = d.actions[-1]
+    if action[0] != "report" or "exit_code" not in action[2] or "ready" in action[1].split():
+        return False
+    name = action[1].split()[0]
+    return len(d.ours) < len(d.theirs) and [one for one in d.ours if name not in one] == [one for one in d.theirs if name not in one]

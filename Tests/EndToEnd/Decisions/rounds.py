@@ -150,11 +150,12 @@ def play_round(plane, runs):
 def play(plane, side, runs, batch_size):
     """Returns the runs' traces."""
     for first in range(0, len(runs), batch_size):
-        batch, began, rounds = runs[first : first + batch_size], time.monotonic(), 0
+        batch, began = runs[first : first + batch_size], time.monotonic()
+        print(f"{side}: runs {first + 1} to {first + len(batch)} of {len(runs)}. Unfinished:", end="")
         with plane.running(side):
             in_parallel(lambda pair: pair[1].begin(plane, f"scenario{pair[0]:05}"), enumerate(batch))
             while unfinished := [run for run in batch if run.step]:
+                print("", len(unfinished), end="")
                 play_round(plane, unfinished)
-                rounds += 1
-        print(f"{side}: {first + len(batch)} of {len(runs)} runs, {rounds} rounds in {time.monotonic() - began:.0f} s")
+        print(f" 0, after {time.monotonic() - began:.0f} s")
     return [run.trace for run in runs]

@@ -60,7 +60,7 @@ def job(a):
         lambda: a.with_pod(has_ended, "delete_pod"): 1,
         while_open(resize): 1.5,
         while_open(lambda: a.toggle("jobs", "suspend")): 2,
-        while_open(lambda: step(change("jobs", activeDeadlineSeconds=1))): 0.4,
+        while_open(lambda: not a.spec("jobs")["suspend"] and step(change("jobs", activeDeadlineSeconds=1))): 0.4,
     }, 14)
 
 

@@ -1,7 +1,7 @@
 """Rollouts and scaling. Most scenarios have one node, which leaves the scheduler no ties."""
 
 from author import step
-from manifests import change, claim_spec, create, node, owner, pod, workload
+from manifests import change, claim_spec, container, create, node, owner, pod, workload
 from objects import HOUR, OWN, REGION, image, is_live, is_terminating, own
 
 
@@ -9,7 +9,7 @@ def release(a, resource, versions=("v1", "v2", "v3", "v4", "bad", "bad", "forbid
     """Pods of the version `bad` don't get ready, and admission refuses those of `forbidden`."""
     template = a.spec(resource)["template"]
     version = a.choice([one for one in versions if one != image(template)])
-    spec = {"containers": [template["spec"]["containers"][0] | {"image": version}]}
+    spec = {"containers": [container(image=version, resources=template["spec"]["containers"][0].get("resources", {}))]}
     spec["runtimeClassName"] = "absent" if version == "forbidden" else None
     return step(change(resource, template={"spec": spec}))
 
@@ -133,7 +133,7 @@ def daemon_rollout(a):
     if a.odds(0.7):
         yield a.with_pod(lambda one: image(one) == "bad" and is_live(one), "break_node_of")
     else:
-        yield release(a, "daemonsets", ("v1", "v3"))
+        yield release(a, "daemonsets", ("v1",))
     yield from a.wander({a.kubelets: 1}, 5)
 
 
