@@ -8,6 +8,7 @@ import Testing
 /// Decisions about one ReplicaSet's pods. The language:
 ///
 /// - `set replicas=3 min-ready=10 ending` is the ReplicaSet, selecting `app=web`; with `bare` it has no owner.
+///   `rc` makes it a ReplicationController.
 /// - `pod NAME` adds or replaces a pod: `phase=Pending|Running|Failed` (Running), `ready=SECONDS` ago,
 ///   `age=SECONDS`, `restarts=N`, `sidecar=RESTARTS`, `cost=N`, `node=NAME`, `unbound`, `ending`, `app=LABEL` (web),
 ///   `owner=none|other` (the set; `other` is another ReplicaSet of the same Deployment).
@@ -74,6 +75,7 @@ struct ReplicaSetTranscripts {
     ]
     if command.has("ending") { set["metadata"]["deletionTimestamp"] = Value(now) }
     if !command.has("bare") { set["metadata"]["ownerReferences"] = [["uid": "deployment", "controller": true]] }
+    if command.has("rc") { (set["kind"], set["spec"]["selector"]) = ("ReplicationController", ["app": "web"]) }
     return set
   }
 

@@ -55,8 +55,9 @@ public struct ReplicaSetPlan: Sendable, Equatable {
       } else if difference < 0 {
         let count = Int(min(-difference, Int64(mostPerStep)))
         // As in Kubernetes, only a ReplicaSet with an owner evens out its nodes.
+        let evensOut: Bool = set.controllerUID != nil && set.object["kind"] != "ReplicationController"
         let neighbours: [PodView] =
-          set.controllerUID == nil ? [] : active + siblings().filter { !$0.isBeingDeleted && !$0.isFinished }
+          evensOut ? active + siblings().filter { !$0.isBeingDeleted && !$0.isFinished } : []
         let crowds = Dictionary(grouping: neighbours, by: \.nodeName).mapValues(\.count)
         plan.delete = active.map {
           DeletionRank($0, podsOnNode: crowds[$0.nodeName] ?? 0, minReadySeconds: set.minReadySeconds, now: now)
