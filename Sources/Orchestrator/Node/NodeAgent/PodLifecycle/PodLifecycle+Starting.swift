@@ -11,11 +11,14 @@ extension PodLifecycle {
     case failed(String)
   }
 
-  mutating func followPostStartHooks(_ plan: inout Plan) {
+  mutating func followPostStartHooks(_ plan: inout Plan, isFirstDecision: Bool) {
     for container in plan.pod.initContainers + plan.pod.containers where awaitsPostStart(container, plan) {
       guard let latest: ContainerStatus = plan.latest(container) else { continue }
       let recorded: Value = plan.pod.recordedStatus(container.name)
-      if recorded["containerID"].string == latest.qualifiedID, recorded["state"].has("running") {
+      // A restored store may not know a container that has long been serving, and a second hook could break that.
+      let isSettled: Bool =
+        isFirstDecision && !latest.isStopping && plan.now.since(latest.createdAt) >= .seconds(Limits.recoverySeconds)
+      if recorded["containerID"].string == latest.qualifiedID ? recorded["state"].has("running") : isSettled {
         postStartResults[latest.id] = .succeeded
       } else {
         plan.waiting[container.name] = startError(of: latest) ?? (plan.waitingReason, "")

@@ -307,7 +307,8 @@ public struct PodLifecycle: Sendable {
   public mutating func decide(
     _ pod: PodManifest, _ sandboxes: [SandboxStatus], now: Timestamp
   ) -> Decision {
-    if startTime == nil { startTime = pod.object["status"]["startTime"].timestamp ?? now }
+    let isFirstDecision: Bool = startTime == nil
+    if isFirstDecision { startTime = pod.object["status"]["startTime"].timestamp ?? now }
     noticeImages(pod)
     var sandboxes = sandboxes
     for sandbox in sandboxes.indices {
@@ -322,7 +323,7 @@ public struct PodLifecycle: Sendable {
     var plan = Plan(pod, sandboxes, now: now, startTime: startTime ?? now, unrecorded: unrecorded)
     plan.findRound(ignoring: outdated.union(resizeRestarts))
     round = plan.round
-    followPostStartHooks(&plan)
+    followPostStartHooks(&plan, isFirstDecision: isFirstDecision)
     followProbes(plan)
     noteAllocation(of: pod, sandboxes)
     followResize(&plan)
