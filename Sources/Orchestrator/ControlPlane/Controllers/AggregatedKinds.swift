@@ -17,18 +17,21 @@ struct AggregatedKinds: Sendable {
 
   /// Discovers the kinds that support all `verbs`.
   ///
-  /// - Parameter services: the APIServices; nil to read them from the API server.
-  init(verbs: Set<String>, services: [Value]? = nil, _ client: APIClient) async throws {
+  /// - Parameters:
+  ///   - group: the only group to look at; nil for all.
+  ///   - services: the APIServices; nil to read them from the API server.
+  init(verbs: Set<String>, group: String? = nil, services: [Value]? = nil, _ client: APIClient) async throws {
     let all: [Value] = if let services { services } else { try await client.list(Self.apiServices)["items"].elements }
     let specs: [Value] = all.map { $0["spec"] }
       .filter { !$0["service"].isNull && !Self.metricsGroups.contains($0["group"]) }
       .sorted { $0["versionPriority"].integer ?? 0 > $1["versionPriority"].integer ?? 0 }
-    for spec in specs {
+    for spec in specs where group == nil || spec["group"].string == group {
       let version: GroupVersion = GroupVersion(group: spec["group"].string ?? "", version: spec["version"].string ?? "")
       do {
         add(try await client.get(URLPath(version).target())["resources"].elements, of: version, verbs: verbs)
-      } catch let error as StatusError {
-        failures[version] = error
+      } catch {
+        // One server that hangs must not keep the callers from all other kinds.
+        failures[version] = error as? StatusError ?? .internalError("\(error)")
       }
     }
   }

@@ -128,10 +128,8 @@ struct ResourceQuotaController: Sendable {
       $0.group == resource.group && $0.plural == resource.resource && $0.isNamespaced
     }
     if let custom { return ResourceType(custom) }
-    let aggregated: AggregatedKinds = try await AggregatedKinds(verbs: ["list"], context.client)
-    if let failure = aggregated.failures.first(where: { $0.key.group == resource.group }) { throw failure.value }
-    return aggregated.types.first {
-      $0.kind.group == resource.group && $0.plural == resource.resource && $0.isNamespaced
-    }
+    let aggregated: AggregatedKinds = try await AggregatedKinds(verbs: ["list"], group: resource.group, context.client)
+    if let failure: StatusError = aggregated.failures.values.first { throw failure }
+    return aggregated.types.first { $0.plural == resource.resource && $0.isNamespaced }
   }
 }
