@@ -37,6 +37,17 @@ struct UnschedulablePodsTests {
     #expect(delay(&pods, .seconds(11)) == .zero)
   }
 
+  @Test func `skips its pause at the head of the line, but only so often in a second`() {
+    var pods = UnschedulablePods()
+    for now in [start, start + .seconds(1)] {
+      let skips = (0..<100).count { _ in
+        pods.add(pod, needs: needs, now: now)
+        return pods.wake(now: now)[0].delay == .zero
+      }
+      #expect(skips == UnschedulablePods.skipsPerSecond)
+    }
+  }
+
   @Test("is woken once after each attempt, and stays known until it fits")
   func wokenOnce() {
     var pods = UnschedulablePods()

@@ -121,8 +121,13 @@ final class SchedulingLoop: Sendable {
       name: "binder", queue: bindings, workers: Limits.concurrentBindings, log: log
     ) { [self] in try await bind($0) }
     await withTaskGroup(of: Void.self) { group in
-      // Services and controllers only refine a score, so a scheduler that may not list them still works.
-      for informer in [services] + controllers + informers { group.addTask { await informer.run() } }
+      for informer in informers { group.addTask { await informer.run() } }
+      // Services and controllers only refine a score, so a failure to list them ends the wait too.
+      for informer in [services] + controllers {
+        let (firstAnswer, sink) = AsyncStream<Void>.makeStream()
+        group.addTask { await informer.run(listed: { sink.finish() }, failed: { _ in sink.finish() }) }
+        for await _ in firstAnswer {}
+      }
       for informer in informers { await informer.waitUntilSynced() }
       queueWaitingPods()
       group.addTask { await reconciler.run() }
@@ -297,7 +302,7 @@ final class SchedulingLoop: Sendable {
       }
       if case .failed(let cause) = progress { await report(pod, .volumeBinding, "binding volumes: \(cause)") }
       if progress != .ready { return decideAgain(pod) }
-    } catch let error as StatusError where !error.leavesOutcomeUnknown && error.code != 409 {
+    } catch let error as StatusError where !error.leavesOutcomeUnknown && ![401, 409, 429].contains(error.code) {
       await report(pod, .volumeBinding, error.message)
       return decideAgain(pod)
     } catch {

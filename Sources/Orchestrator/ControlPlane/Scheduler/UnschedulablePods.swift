@@ -27,6 +27,8 @@ struct UnschedulablePods {
 
   /// How many of the pods that one event wakes skip their pause.
   static let promptPods: Int = 8
+  /// Bounds the cost of pods that a busy cluster wakes in vain again and again.
+  static let skipsPerSecond: Int = 64
   static let firstPause = Duration.milliseconds(100)
   /// Kubernetes' own default.
   static let longestPause = Duration.seconds(10)
@@ -39,6 +41,9 @@ struct UnschedulablePods {
   /// The same, by the keys of their PersistentVolumeClaims.
   private var byClaim: [String: Set<ObjectKey>] = [:]
   private var arrivals: Int = 0
+  /// The pauses that were skipped in the second before `endOfSecond`.
+  private var skips: Int = 0
+  private var endOfSecond: Instant?
 
   var count: Int { entries.count }
   var isAnyAsleep: Bool { !asleep.isEmpty }
@@ -72,7 +77,11 @@ struct UnschedulablePods {
 
   mutating func wake(_ keys: [ObjectKey], now: Instant) -> [Woken] {
     var woken: [Woken] = inOrder(keys.compactMap { key in endSleep(of: key).map { (key, max(.zero, $0 - now)) } })
-    for index in woken.indices.prefix(Self.promptPods) { woken[index].delay = .zero }
+    if now >= endOfSecond ?? now { (skips, endOfSecond) = (0, now + .seconds(1)) }
+    for index in woken.indices.prefix(Self.promptPods) where woken[index].delay > .zero && skips < Self.skipsPerSecond {
+      woken[index].delay = .zero
+      skips += 1
+    }
     return woken
   }
 
