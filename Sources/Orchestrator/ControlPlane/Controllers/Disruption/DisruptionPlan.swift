@@ -57,7 +57,8 @@ struct DisruptionPlan: Equatable {
       }
       if let pod = matching.first(where: { $0.controllerUID == nil }) {
         let message: String =
-          "Pod \(pod.name) has no controller, so this budget can't count it. Set spec.minAvailable to an integer."
+          "Pod \(pod.name) has no controller, so it is not among the expected pods, and this budget may allow "
+          + "too many evictions or none. Set spec.minAvailable to an integer."
         plan.events.append(JobPlan.Event(isWarning: true, reason: "UnmanagedPods", message: message))
       }
     }
