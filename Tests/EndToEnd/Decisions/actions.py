@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import time
 
 from facts import node_alias, portrait
 from manifests import node_object, volume_spec
@@ -17,6 +18,8 @@ class Actions:
         self.serials, self.volume_serials = itertools.count(1), itertools.count(1)
         # The API server's response to each creation, by resource and name. The view may not have the object yet.
         self.created = {}
+        # The seconds that kubelets take for each pod that they start or stop.
+        self.kubelet_delay = 0
 
     def perform(self, actions):
         """Returns the actions' results as facts."""
@@ -114,6 +117,7 @@ class Actions:
         for pod in sorted(self.view.all("pods"), key=portrait):
             if is_bound(pod) and not is_terminating(pod) and pod["status"]["phase"] == "Pending":
                 self._write_status(pod, ready=image(pod) != "bad")
+                time.sleep(self.kubelet_delay)
 
     def stop_pods(self):
         for pod in sorted(self.view.all("pods"), key=portrait):
@@ -121,6 +125,7 @@ class Actions:
                 if not has_ended(pod):
                     self._write_status(pod, exit_code=143)
                 self._remove(pod)
+                time.sleep(self.kubelet_delay)
 
     def _remove(self, pod):
         self._request("DELETE", "pods", pod["metadata"]["name"], {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}})

@@ -77,9 +77,10 @@ def find_races(plane, outcomes, options):
     for copies in (first_copies, options.reruns - first_copies):
         disputed = [outcome for outcome in outcomes if outcome.failures()]
         # One batch bounds the time that a build with many differences takes.
-        disputed *= min(copies, max(1, options.batch // max(1, len(disputed))))
-        reruns = play(plane, KUBERNETES, [Replay(outcome.disputed_part()) for outcome in disputed], options.batch)
-        for outcome, rerun in zip(disputed, reruns):
+        copies = min(copies, max(1, options.batch // max(1, len(disputed))))
+        # In every third copy, kubelets are slower than the Job controller's batching, so it sees the pods change one by one.
+        runs = [Replay(outcome.disputed_part(), 1.5 if copy % 3 == 2 else 0) for copy in range(copies) for outcome in disputed]
+        for outcome, rerun in zip(disputed * copies, play(plane, KUBERNETES, runs, options.batch)):
             outcome.excuse_races(rerun)
 
 

@@ -2,7 +2,8 @@
 
 import json
 
-from objects import field, image
+from facts import node_alias
+from objects import DAY, field, image
 from testkit.paths import ROOT
 
 MANUAL = ROOT / "Docs/Reference/KubernetesDecisions.md"
@@ -66,7 +67,7 @@ def suspended_start_time(d):
     return not d.ours and written(d, "jobs", "spec", "suspend")
 
 
-@row("the newest missed time always runs", "jobs exists", "pods exists")
+@row("the newest missed time always runs", "jobs exists", "pods exists", "cronjobs lastScheduleTime")
 def dropped_run(d):
     schedule = written(d, "cronjobs", "spec", "schedule") or ""
     ours, theirs = (about(facts, "cronjobs lastScheduleTime").get("app", []) for facts in (d.our_facts, d.their_facts))
@@ -91,7 +92,21 @@ def reserved_volume(d):
     names = [json.loads(about(facts, "persistentvolumeclaims volume").get(claim, ["[null]"])[0])[-1] for facts in (d.our_facts, d.their_facts)]
     ours, theirs = (written(d, "persistentvolumes", "spec", name=name) for name in names)
     is_reserved = field(ours, "claimRef", "name") == claim
-    return is_reserved and theirs and len(theirs["accessModes"]) < len(ours["accessModes"]) and d.subject in (claim, *names)
+    wanted = d.actions[-1][3]["spec"]["resources"]["requests"]["storage"]
+    is_large_enough = is_reserved and int(ours["capacity"]["storage"].removesuffix("Gi")) >= int(wanted.removesuffix("Gi"))
+    return is_large_enough and theirs and len(theirs["accessModes"]) < len(ours["accessModes"]) and d.subject in (claim, *names)
+
+
+@row("each taint is tolerated for its own time", "pods exists")
+def second_taint(d):
+    name = d.subject.split()[0]
+    spec = next((one[2]["spec"] for one in d.actions if one[:2] == ["run_pod", name]), None)
+    if not spec or bool(d.ours) != ("terminating" in d.subject):
+        return False
+    # The first toleration of a key counts.
+    seconds = {one["key"] + ":NoExecute": one.get("tolerationSeconds") for one in reversed(spec["tolerations"])}
+    taints = about(d.their_facts, "nodes taints").get(node_alias(spec["nodeName"]), [])
+    return {seconds[taint] for taint in taints if taint in seconds} == {0, DAY}
 
 
 @row("an unready pod leaves them when it ends", "endpoints addresses", "endpoints notReadyAddresses", "endpointslices routes")

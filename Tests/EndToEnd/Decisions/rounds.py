@@ -83,14 +83,17 @@ class Recording(Run):
 class Replay(Run):
     """Takes its steps from a trace. It ends at the first decision that differs, since later steps build on that decision."""
 
-    def __init__(self, model):
+    def __init__(self, model, last_kubelet_delay=0):
         super().__init__(model["name"])
-        self.model = model
+        self.model, self.last_kubelet_delay = model, last_kubelet_delay
         # The keys that differed at the last look.
         self.differing = set()
 
     def script(self):
-        for step in self.model["steps"][: len(self.model["facts"])]:
+        steps = self.model["steps"][: len(self.model["facts"])]
+        for step in steps:
+            if step is steps[-1]:
+                self.actions.kubelet_delay = self.last_kubelet_delay
             yield step
             if "decision" in map(facts.grade_of, self.differing):
                 return
