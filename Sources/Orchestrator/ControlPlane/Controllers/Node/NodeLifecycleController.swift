@@ -21,13 +21,15 @@ struct NodeLifecycleController: Sendable {
     self.queue = queue
     let heard = Heartbeats(context.observed, context.monitoring)
     self.heard = heard
+    // A new leader reports every node, and a lost zone every pod, which would fill the shared recorder's buffer.
+    let events: EventRecorder = EventRecorder(client: context.ownClient, component: "node-controller", log: context.log)
     reconciler = Reconciler(name: "node", queue: queue, workers: 2, log: context.log) { key in
-      try await Self.reconcile(key, context, heard, queue)
+      try await Self.reconcile(key, context, heard, queue, events)
     }
     context.informer(.nodes).addHandler { change in
       let name = AnyObjectView(change.object).name
       func tell(_ reason: String, _ what: String) {
-        context.events.record(change.object, .normal, reason: reason, message: "Node \(name) event: \(what)")
+        events.record(change.object, .normal, reason: reason, message: "Node \(name) event: \(what)")
       }
       switch change {
       case .added(let node):
@@ -79,7 +81,8 @@ struct NodeLifecycleController: Sendable {
   }
 
   private static func reconcile(
-    _ key: ObjectKey, _ context: ControllerContext, _ heard: Heartbeats, _ queue: WorkQueue<ObjectKey>
+    _ key: ObjectKey, _ context: ControllerContext, _ heard: Heartbeats, _ queue: WorkQueue<ObjectKey>,
+    _ events: EventRecorder
   ) async throws {
     guard let object = context.informer(.nodes).get(key) else {
       heard.forget(key.name)
@@ -102,7 +105,7 @@ struct NodeLifecycleController: Sendable {
       updated["status"] = status
       version = try await context.client.update(.nodes, updated, subresource: "status")["metadata"]["resourceVersion"]
       if node.isReady {
-        context.events.record(
+        events.record(
           object, .normal, reason: "NodeNotReady", message: "Node \(key.name) status is now: NodeNotReady")
       }
     }
@@ -114,7 +117,7 @@ struct NodeLifecycleController: Sendable {
           .nodes, name: key.name, .merge, ["metadata": ["resourceVersion": version], "spec": ["taints": taints]])
       } catch let error as StatusError where error.code != 409 { failure = error }
     }
-    if node.condition("Ready")?["status"] == "Unknown" { try await markPodsUnready(key.name, context) }
+    if node.condition("Ready")?["status"] == "Unknown" { try await markPodsUnready(key.name, context, events) }
     if let failure { throw failure }
     if !plan.labels.isEmpty {
       try await context.client.patch(.nodes, name: key.name, .merge, ["metadata": ["labels": plan.labels]])
@@ -136,7 +139,7 @@ struct NodeLifecycleController: Sendable {
 
   /// Pods of a node that isn't heard of serve nobody, as far as anybody knows.
   private static func markPodsUnready(
-    _ node: String, _ context: ControllerContext
+    _ node: String, _ context: ControllerContext, _ events: EventRecorder
   ) async throws {
     var refusal: StatusError?
     for pod in context.informer(.pods).list(index: ControllerContext.byNode, node).map(PodView.init)
@@ -144,7 +147,7 @@ struct NodeLifecycleController: Sendable {
       do {
         let condition: Value = ["type": "Ready", "status": "False", "lastTransitionTime": Value(Timestamp.now)]
         try await context.client.patchStatus(of: pod, ["conditions": [condition]])
-        context.events.record(
+        events.record(
           pod.object, .warning, reason: "NodeNotReady", message: "Node is not ready")
       } catch let error as StatusError where error.isObjectOutdated {
       } catch let error as StatusError where error.code <= 500 { refusal = error }
