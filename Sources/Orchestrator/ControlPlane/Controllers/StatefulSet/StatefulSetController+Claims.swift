@@ -93,6 +93,11 @@ extension StatefulSetController {
         message: "PersistentVolumeClaim \(name) has another controller, so the retention policy is ignored for it")
     }
     guard let owners else { return }
+    // A set that was just deleted with `--cascade=orphan` must not take the claim back, and so have it collected.
+    if AnyObjectView(claim).controllerUID == nil, try await !Adoption.isPossible(by: set.object, .statefulSets, context)
+    {
+      return
+    }
     claim["metadata"]["ownerReferences"] = .array(owners)
     func write() async throws { try await context.client.update(.volumeClaims, claim) }
     // The events of a pod's creation and deletion already stand for its claims.

@@ -66,6 +66,11 @@ extension LaggingControllerTests {
       try await StatefulSetController.keepClaims(of: [PodView(pod)], reached: [], AnyObjectView(set), context)
       let kept: AnyObjectView = AnyObjectView(try await api.get(.volumeClaims, namespace: "default", name: "data-db-0"))
       #expect(kept.ownerReferences.isEmpty && kept.finalizers == [VolumeClaimView.protection])
+      // The cache may still show a set that has orphaned this claim.
+      set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] = "Delete"
+      try await api.delete(.statefulSets, namespace: "default", name: "db")
+      try await StatefulSetController.keepClaims(of: [PodView(pod)], reached: ["db-0"], AnyObjectView(set), context)
+      #expect(try await api.get(.volumeClaims, namespace: "default", name: "data-db-0") == kept.object)
     }
   }
 
