@@ -90,6 +90,8 @@ import Testing
   static let otherKeys: Set<String> = [
     "cpu", "memory", "storage", "Authorization", "Upgrade", "usage", "window", "timestamp", "defaultAction", "Width",
     "Height", "kubeconfig",
+    // A field of APIService, and the type by which a Deployment's condition is looked up.
+    "versionPriority", "Progressing",
   ]
   /// Files exempt from the single-key check, because they write the kubelet's own JSON documents.
   static let otherFiles = ["StatsDetail", "StatsSummary", "Agent+Configuration"].map { "NodeAgent/\($0).swift" }
