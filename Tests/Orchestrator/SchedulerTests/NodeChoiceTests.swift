@@ -43,6 +43,20 @@ import Testing
     snapshot.storage = PodStorage(claims: [VolumeClaimView(claim)], volumes: [VolumeView(volume)], classes: classes)
     #expect(feasible(spec, snapshot) == ["b", "c"])
 
+    // A reserved volume that doesn't fit leaves the claim to a free one, which every node reaches.
+    let needs: [(String, Value)] = [
+      ("volumeMode", "Block"), ("volumeAttributesClassName", "fast"), ("resources", ["requests": ["storage": "1Gi"]]),
+    ]
+    for (field, value) in needs {
+      var demanding: Value = claim
+      demanding["spec"][field] = value
+      var free: Value = ["metadata": ["name": "free"], "spec": demanding["spec"], "status": ["phase": "Available"]]
+      free["spec"]["capacity"] = ["storage": "1Gi"]
+      snapshot.storage = PodStorage(
+        claims: [VolumeClaimView(demanding)], volumes: [VolumeView(volume), VolumeView(free)], classes: classes)
+      #expect(feasible(spec, snapshot) == ["a", "b", "c"], "\(field)")
+    }
+
     claim["metadata"]["annotations"]["pv.kubernetes.io/bind-completed"] = "yes"
     (claim["spec"]["volumeName"], claim["status"]["phase"]) = ("disk", "Bound")
     volume["metadata"]["labels"] = [Topology.zoneKey: "a__c"]
