@@ -3,6 +3,7 @@
 import json
 
 from facts import node_alias
+from manifests import FINALIZER
 from objects import DAY, field, image
 from testkit.paths import ROOT
 
@@ -82,6 +83,25 @@ def terminating_victim(d):
     mark = "True PreemptionByScheduler"
     earlier = about(d.reference["facts"][d.index - 1], "pods exists").get(d.subject, [])
     return 0 < d.theirs.count(mark) - d.ours.count(mark) <= earlier.count("terminating")
+
+
+@row("a victim that still waits for its volumes", "pods exists")
+def unbound_victim(d):
+    if d.actions[-1][:3] != ["create", "pods", "intruder"] or not d.subject.endswith(" Pending"):
+        return False
+    before = d.reference["facts"][d.index - 1]
+    is_waiting = d.subject in about(before, "pods exists") and d.subject not in about(before, "pods PodScheduled")
+    return is_waiting and d.ours == before[d.key] and len(d.theirs) < len(d.ours)
+
+
+@row("a descendant whose own foreground deletion is over", "configmaps exists")
+def mistaken_cycle(d):
+    before = d.reference["facts"][d.index - 1]
+    finalizers, ours, theirs = about(before, "configmaps finalizers"), *(about(one, "configmaps owners") for one in (d.our_facts, d.their_facts))
+    held = [name for name, state in about(before, "configmaps exists").items() if state == ["terminating"] and finalizers[name] == [FINALIZER]]
+    parents = [reference.split()[1] for name in held for reference in ours.get(name, [])]
+    is_unblocked = any(f"{reference} blockOwnerDeletion" in ours.get(name, []) for name in parents for reference in theirs.get(name, []))
+    return is_unblocked and (d.ours, d.theirs) == (["terminating"], [])
 
 
 @row("a volume that is reserved for a claim comes first", "persistentvolumeclaims volume", "persistentvolumes claim")
