@@ -3,7 +3,7 @@
 import json
 
 from facts import node_alias
-from manifests import FINALIZER
+from manifests import FINALIZER, NOT_READY
 from objects import DAY, field, image
 from testkit.paths import ROOT
 
@@ -115,6 +115,12 @@ def reserved_volume(d):
     wanted = d.actions[-1][3]["spec"]["resources"]["requests"]["storage"]
     is_large_enough = is_reserved and int(ours["capacity"]["storage"].removesuffix("Gi")) >= int(wanted.removesuffix("Gi"))
     return is_large_enough and theirs and len(theirs["accessModes"]) < len(ours["accessModes"]) and d.subject in (claim, *names)
+
+
+@row("a new leader keeps the `NoExecute` taints", "nodes taints")
+def kept_taint(d):
+    is_kept = d.tested["steps"][d.index].get("restart") and d.ours == d.reference["facts"][d.index - 1].get(d.key)
+    return is_kept and f"{NOT_READY}:NoSchedule" in d.theirs and d.ours == sorted([f"{NOT_READY}:NoExecute", *d.theirs])
 
 
 @row("each taint is tolerated for its own time", "pods exists")
