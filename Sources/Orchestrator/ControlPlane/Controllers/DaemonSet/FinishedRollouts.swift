@@ -1,6 +1,5 @@
 import KubeAPI
 import KubeClient
-import Synchronization
 
 /// Remembers the DaemonSets whose rollout was over before this process first saw them.
 ///
@@ -8,24 +7,21 @@ import Synchronization
 /// upgrade must stop no pod, so they stay until the spec changes again.
 final class FinishedRollouts: Sendable {
   private struct FirstLook {
-    let uid: String
     let generation: Int64
     let wasFinished: Bool
   }
 
-  private let looks: Mutex<[ObjectKey: FirstLook]> = Mutex([:])
+  private let looks: PlanMemory<FirstLook> = PlanMemory()
 
   func contains(_ set: AnyObjectView) -> Bool {
-    let (key, status): (ObjectKey, Value) = (ObjectKey(set.object), set.object["status"])
+    if let look: FirstLook = looks.recall(set) { return look.wasFinished && look.generation == set.generation }
+    let status: Value = set.object["status"]
     let isFinished: Bool =
       status["observedGeneration"].integer == set.generation
       && (status["updatedNumberScheduled"].integer ?? 0) >= (status["desiredNumberScheduled"].integer ?? 0)
-    return looks.withLock { looks in
-      if let look = looks[key], look.uid == set.uid { return look.wasFinished && look.generation == set.generation }
-      looks[key] = FirstLook(uid: set.uid, generation: set.generation, wasFinished: isFinished)
-      return isFinished
-    }
+    looks.keep(FirstLook(generation: set.generation, wasFinished: isFinished), for: set)
+    return isFinished
   }
 
-  func forget(_ key: ObjectKey) { looks.withLock { $0[key] = nil } }
+  func forget(_ key: ObjectKey) { looks.forget(key) }
 }

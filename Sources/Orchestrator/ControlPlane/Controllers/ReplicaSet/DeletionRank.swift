@@ -20,12 +20,10 @@ struct DeletionRank: Comparable {
     }
     func restarts(_ statuses: [Value]) -> Int { statuses.reduce(0) { max($0, $1["restartCount"].int ?? 0) } }
     let status: Value = pod.object["status"]
-    let sidecars: [Value] = pod.initContainers.filter { $0["restartPolicy"] == "Always" }.map { $0["name"] }
     let phase: Int = pod.phase == .pending ? 0 : pod.phase == .unknown ? 1 : 2
     let cost: Int32 = pod.annotations[Self.costKey].string.flatMap { Int32($0) } ?? 0
     let timeReady: Int = pod.isReady ? magnitude(since: pod.condition("Ready")?["lastTransitionTime"].timestamp) : 0
-    let sidecarRestarts: Int = restarts(
-      status["initContainerStatuses"].elements.filter { sidecars.contains($0["name"]) })
+    let sidecarRestarts: Int = restarts(JobPods.sidecarStatuses(pod))
     // Similar ages must not cost a rollout the pod that it counts as available.
     let available: Int = pod.isAvailable(minReadySeconds: minReadySeconds, now: now) ? 1 : 0
     (name, uid) = (pod.name, pod.uid)
