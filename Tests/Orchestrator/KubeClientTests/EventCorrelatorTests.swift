@@ -93,4 +93,14 @@ struct EventCorrelatorTests {
     // Events of an hour, messages of ten minutes and buckets of five.
     #expect((75...80).contains(correlator.rememberedCount))
   }
+
+  @Test func `a flood of Normal events drops no Warning, and shows in the next count`() {
+    var (correlator, warning) = (EventCorrelator(), subject("b"))
+    let now = MonotonicTime.now
+    warning.kind = "Warning"
+    for _ in 1...40 { _ = tell(subject("a"), to: &correlator, at: now) }
+    #expect(tell(warning, to: &correlator, at: now) == .create(message: "b"))
+    let later = tell(subject("a"), to: &correlator, at: now + .seconds(301))
+    #expect(later == .raise(name: "event-a", count: 41, message: "a"))
+  }
 }

@@ -9,7 +9,8 @@ import KubeAPI
 /// - The same thing said again raises the first event's count.
 /// - More than `similarEvents` events of one object that differ in their message alone are told as one,
 ///   `(combined from similar events): …`, while they keep coming.
-/// - One source may write `burst` events about one object, and one more each `refill`.
+/// - One source may write `burst` events of each type about one object, and one more each `refill`. So Normal events
+///   never crowd out Warnings. A repetition that is dropped still shows in the next count.
 ///
 /// Source: Kubernetes, client-go's package `tools/record`, "EventCorrelator".
 struct EventCorrelator: Sendable {
@@ -47,7 +48,7 @@ struct EventCorrelator: Sendable {
     var count: Int
     var at: MonotonicTime?
   }
-  /// Everything but the message, or the source and the object alone.
+  /// Everything but the message, or only the source, the object and the type.
   private struct Group: Hashable, Sendable {
     var component: String
     var uid: String
@@ -87,7 +88,10 @@ struct EventCorrelator: Sendable {
   ) -> (outcome: Outcome, as: Subject) {
     expire(now)
     let told = aggregate(subject, now)
-    guard takeToken(subject, now) else { return (.drop, told) }
+    guard takeToken(subject, now) else {
+      written[told]?.count += 1
+      return (.drop, told)
+    }
     let message =
       told == subject ? subject.message : "(combined from similar events): \(subject.message)"
     guard let known = written[told] else { return (.create(message: message), told) }
@@ -130,7 +134,7 @@ struct EventCorrelator: Sendable {
   }
 
   private mutating func takeToken(_ subject: Subject, _ now: MonotonicTime) -> Bool {
-    let group = Group(component: subject.component, uid: subject.uid)
+    let group = Group(component: subject.component, uid: subject.uid, kind: subject.kind)
     var bucket = buckets[group] ?? Bucket(tokens: Limits.burst, at: now)
     bucket.tokens = min(Limits.burst, bucket.tokens + (now - bucket.at) / Limits.refill)
     bucket.at = now

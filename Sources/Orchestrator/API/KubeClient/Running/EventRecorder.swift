@@ -52,19 +52,20 @@ public final class EventRecorder: Sendable {
   deinit { pending.finish() }
 
   /// Tells `reason` and `message` about `object`; `field` names a part of it
-  /// (`spec.containers{web}`).
+  /// (`spec.containers{web}`). A repeated event keeps the `annotations` of its first occurrence.
   public func record(
-    _ object: Value, _ kind: Kind, reason: String, message: String, field: String = ""
+    _ object: Value, _ kind: Kind, reason: String, message: String, field: String = "",
+    annotations: [String: String] = [:]
   ) {
     let now = Timestamp.now
     pending.yield { [weak self] in
-      await self?.write(object, kind, reason, message, field, now)
+      await self?.write(object, kind, reason, message, field, annotations, now)
     }
   }
 
   private func write(
     _ object: Value, _ kind: Kind, _ reason: String, _ message: String, _ field: String,
-    _ now: Timestamp
+    _ annotations: [String: String], _ now: Timestamp
   ) async {
     let key = ObjectKey(object)
     let component = component(object)
@@ -104,7 +105,7 @@ public final class EventRecorder: Sendable {
     if !field.isEmpty { involved.set("fieldPath", to: Value(field)) }
     var source: Value = ["component": Value(component)]
     if !host.isEmpty { source.set("host", to: Value(host)) }
-    let event: Value = [
+    var event: Value = [
       "kind": "Event", "apiVersion": "v1",
       "metadata": ["name": Value(name), "namespace": Value(namespace)],
       "involvedObject": involved, "reason": Value(reason), "message": Self.cut(text, to: Self.messageBytes),
@@ -115,6 +116,7 @@ public final class EventRecorder: Sendable {
       "reportingInstance": Self.cut(host.isEmpty ? "\(component)-\(Self.machine)" : host, to: Self.instanceBytes),
       "action": Value(Self.actions[reason] ?? reason),
     ]
+    for (key, text) in annotations.sorted(by: <) { event["metadata"]["annotations"][key] = Value(text) }
     do {
       try await client.create(.events, namespace: namespace, event, answer: .metadata)
       correlator.withLock { $0.note(told, name: name, count: 1) }
