@@ -16,4 +16,15 @@ struct NameTests {
     #expect(Names.subdomainProblems(name).count == 1)
     #expect(Names.labelProblems(name).first?.hasPrefix("a lowercase RFC 1123 label") == true)
   }
+
+  @Test func `the longest name with a dash appended is a valid prefix`() {
+    let rules: [(Int, (String, Bool) -> [String])] = [
+      (253, Names.subdomainProblems), (63, Names.labelProblems), (63, Names.serviceNameProblems),
+    ]
+    for (limit, problems) in rules {
+      let name: String = String(repeating: "x", count: limit)
+      let areValid: [Bool] = [name + "-", name + "x-", name + "x", "x-", "-", "Xx-"].map { problems($0, true).isEmpty }
+      #expect(areValid == [true, false, false, true, false, false])
+    }
+  }
 }

@@ -55,9 +55,10 @@ public enum Names {
     "must be no more than \(limit) characters"
   }
 
-  /// A prefix of a generated name may end in a dash.
+  /// A prefix of a generated name may end in a dash. As in Kubernetes, the dash adds nothing to the length, so every
+  /// valid name with a dash appended is a valid prefix. The generated name is validated separately.
   private static func maskTrailingDash(_ name: String) -> String {
-    name.utf8.count > 1 && name.hasSuffix("-") ? name.dropLast() + "a" : name
+    name.utf8.count > 1 && name.hasSuffix("-") ? String(decoding: name.utf8.dropLast(2), as: UTF8.self) + "a" : name
   }
 
   /// RFC 1123 subdomain: the rule for most objects' names.

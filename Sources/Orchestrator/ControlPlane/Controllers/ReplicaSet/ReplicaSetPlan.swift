@@ -108,8 +108,7 @@ extension ReplicaSetPlan {
   /// A pod of the ReplicaSet's template.
   static func pod(of set: ReplicaSetView) -> Value {
     let template = set.template
-    let prefix: String = set.name.utf8.count < Names.subdomainLength ? "\(set.name)-" : set.name
-    var metadata: Value = ["generateName": Value(prefix), "namespace": Value(set.namespace)]
+    var metadata: Value = ["generateName": Value("\(set.name)-"), "namespace": Value(set.namespace)]
     for part in ["labels", "annotations", "finalizers"] where !template["metadata"][part].isEmpty {
       metadata[part] = template["metadata"][part]
     }
