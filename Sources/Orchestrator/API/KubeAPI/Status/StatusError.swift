@@ -155,3 +155,10 @@ extension Value {
     return value
   }
 }
+
+extension StatusError {
+  /// The namespace is on its way out and takes nothing new.
+  package var isTerminating: Bool {
+    code == 403 && details?.causes.contains { $0.reason == "NamespaceTerminating" } == true
+  }
+}

@@ -58,8 +58,7 @@ public struct Reconciler<Key: Hashable & Sendable>: Sendable {
   /// Whether another client has changed or deleted the object, or its namespace.
   static func isRace(_ error: any Error) -> Bool {
     guard let error = error as? StatusError else { return false }
-    return error.code == 409 || error.code == 404 && error.details?.name.isEmpty == false
-      || error.details?.causes.contains { $0.reason == "NamespaceTerminating" } == true
+    return error.code == 409 || error.code == 404 && error.details?.name.isEmpty == false || error.isTerminating
   }
 
   private func work() async {

@@ -190,10 +190,3 @@ extension Expectations {
       context.client)
   }
 }
-
-extension StatusError {
-  /// The namespace is on its way out and takes nothing new.
-  var isTerminating: Bool {
-    code == 403 && details?.causes.contains { $0.reason == "NamespaceTerminating" } == true
-  }
-}
