@@ -249,7 +249,7 @@ folder("Sources/Orchestrator/Node") {
     .uses("HostEnvironment Primitives KubeAPI KubeYAML KubeClient HTTP1Client HTTP2 HTTPServer CLinux Prometheus")
     .uses("Netfilter PKI SPDY TextFiles ClusterDNS Containers Images KubeKinds Linux NodeNetwork PluginRPC")
     .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1 CommonKinds KubeSchema TLSTrust")
-    .uses("Diagnostics")
+    .uses("Diagnostics NIOHTTP1 NIOTLS")
 }
 
 folder("Sources/Cluster") {

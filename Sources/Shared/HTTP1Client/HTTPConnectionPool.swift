@@ -29,6 +29,9 @@ public final class HTTPConnectionPool: Sendable {
     /// Idle connections kept for the next requests: more than a component has requests under way, as making one
     /// costs a handshake.
     public var idleConnections = 32
+    /// Makes a handler that sees each connection's HTTP messages, and may carry them by another protocol. Its argument
+    /// is the first handler of HTTP/1, before which that protocol's handlers belong.
+    package var adapter: (@Sendable (_ http1: any ChannelHandler) -> any ChannelHandler)?
 
     public init(host: String, port: Int, tls: TLSConfiguration?) {
       self.host = host
@@ -236,8 +239,10 @@ public final class HTTPConnectionPool: Sendable {
       try pipeline.addHandlers(tlsContext.clientHandlers(for: settings.serverName ?? settings.host))
       try pipeline.addHandler(WriteCoalescer())
     }
-    try pipeline.addHandler(LineEndingHandler())
+    let lineEndings: LineEndingHandler = LineEndingHandler()
+    try pipeline.addHandler(lineEndings)
     try pipeline.addHTTPClientHandlers()
+    if let adapter = settings.adapter { try pipeline.addHandler(adapter(lineEndings)) }
     let box = ConnectionBox()
     let handler = HTTPExchangeHandler(channel: channel) { [weak self] in
       guard let self, let connection = box.connection else { return channel.close(promise: nil) }
