@@ -269,7 +269,7 @@ public final class EtcdListener: Sendable {
       case .http2:
         if !usesTLS { try channel.pipeline.syncOperations.addHandler(writer, position: .first) }
         socket.writer = writer
-        try self.installHTTP2(channel, service, endpoints)
+        try self.installHTTP2(channel, service, endpoints, usesTLS: usesTLS)
       case .http1 where service.hasHTTP: try self.installHTTP1(channel, endpoints)
       case .http1: channel.close(promise: nil)
       }
@@ -284,10 +284,10 @@ public final class EtcdListener: Sendable {
     return bound.value
   }
 
-  private func installHTTP2(_ channel: any Channel, _ service: Service, _ endpoints: Endpoints) throws {
+  private func installHTTP2(_ channel: any Channel, _ service: Service, _ endpoints: Endpoints, usesTLS: Bool) throws {
     let handler =
       service.hasGRPC
-      ? makeGRPCHandler(channel, service, endpoints)
+      ? makeGRPCHandler(channel, service, endpoints, usesTLS: usesTLS)
       : endpoints.loop.makeHandler(HTTP2Endpoints(endpoints))
     handler.held = memory.held
     endpoints.socket?.http2 = handler
@@ -295,13 +295,15 @@ public final class EtcdListener: Sendable {
   }
 
   private func makeGRPCHandler(
-    _ channel: any Channel, _ service: Service, _ endpoints: Endpoints
+    _ channel: any Channel, _ service: Service, _ endpoints: Endpoints, usesTLS: Bool
   ) -> HTTP2Handler {
     let loop = endpoints.loop
     loop.responder.metrics.connections += 1
     let bound = NIOLoopBound(loop, eventLoop: channel.eventLoop)
     channel.closeFuture.whenComplete { _ in bound.value.responder.metrics.connections -= 1 }
-    let (connection, handler) = loop.makeConnection(isGuest: endpoints.isGuest)
+    // Where gRPC and HTTP share a TLS port, etcd serves both with Go's HTTP server, which takes PINGs at any rate.
+    let limitsPings: Bool = !(usesTLS && service.hasHTTP)
+    let (connection, handler) = loop.makeConnection(isGuest: endpoints.isGuest, limitsPings: limitsPings)
     connection.socket = endpoints.socket
     if service.hasHTTP { connection.plainHTTP = HTTP2Endpoints(endpoints) }
     let peer = channel.remoteAddress

@@ -143,11 +143,15 @@ final class ServerLoop {
   func delegate(isGuest: Bool) -> any GRPCServerDelegate { isGuest ? guests : self }
 
   /// A new gRPC connection of this loop, and its handler for the channel.
-  func makeConnection(isGuest: Bool = false) -> (connection: GRPCServerConnection, handler: HTTP2Handler) {
+  func makeConnection(
+    isGuest: Bool = false, limitsPings: Bool = true
+  ) -> (connection: GRPCServerConnection, handler: HTTP2Handler) {
     let connection = GRPCServerConnection(
       router: EtcdMethod.router, delegate: delegate(isGuest: isGuest),
       maxMessageSize: settings.maxRequestBytes + EtcdServerLimits.messageOverheadBytes)
-    return (connection, connection.makeHandler(limits: http2Limits, spare: answerSpace))
+    var limits: HTTP2Limits = http2Limits
+    if limitsPings { limits.minimumPingInterval = settings.minimumPingInterval }
+    return (connection, connection.makeHandler(limits: limits, spare: answerSpace))
   }
 
   /// The handler for a channel on which `delegate` speaks HTTP/2 without gRPC.
@@ -159,7 +163,6 @@ final class ServerLoop {
   private var http2Limits: HTTP2Limits {
     var limits = HTTP2Limits()
     limits.maxConcurrentStreams = settings.maximumStreams
-    limits.minimumPingInterval = settings.minimumPingInterval
     limits.pongDelay = EtcdServerLimits.pongDelay
     limits.keepAliveInterval = settings.keepAliveInterval
     limits.keepAliveTimeout = settings.keepAliveTimeout
