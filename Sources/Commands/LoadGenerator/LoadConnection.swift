@@ -318,7 +318,7 @@ final class LoadConnection: HTTP2Delegate, @unchecked Sendable {
     guard server.pattern != .joined else { return fill(now: handler.connection.now.nanoseconds) }
     // Go measures the path with one PING at a time. It begins when an answer comes.
     if lastAnswer != pingedAnswer, handler.pongs == pings {
-      handler.connection.ping(UInt64(pings))
+      handler.connection.ping(HTTP2Connection.goBandwidthPing)
       (pings, pingedAnswer) = (pings + 1, lastAnswer)
     }
     // Within the read, all requests would leave in one write, however large.

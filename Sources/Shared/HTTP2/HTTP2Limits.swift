@@ -85,10 +85,10 @@ public struct HTTP2Limits: Sendable {
 
   // MARK: Time
 
-  /// Silence after which we PING the peer. etcd's default is two hours; we notice dead peers sooner,
+  /// Silence after which we probe the peer. etcd's default is two hours; we notice dead peers sooner,
   /// since a leaked watch costs memory.
   public var keepAliveInterval = Duration.seconds(60)
-  /// How long the peer may take to answer that PING before the connection is closed.
+  /// How long the peer may take to answer that probe before the connection is closed.
   public var keepAliveTimeout = Duration.seconds(20)
   /// How often the peer may PING while it has streams open; one without any may every `idlePingInterval`.
   /// Who is too early more than `maxPingStrikes` times, without a frame of ours in between, is told GOAWAY
@@ -98,7 +98,7 @@ public struct HTTP2Limits: Sendable {
   public var minimumPingInterval: Duration?
   public static let idlePingInterval = Duration.seconds(7_200)
   public static let maxPingStrikes = 2
-  /// How long a server holds back the acknowledgement of a PING that follows a small response: see `PongDelay`. It
+  /// How long a saturated server holds back the acknowledgement of Go's bandwidth estimate: see `PongDelay`. It
   /// leaves with the next write after this time, and by itself within twice this time. Nil acknowledges every PING at
   /// once.
   public var pongDelay: Duration?

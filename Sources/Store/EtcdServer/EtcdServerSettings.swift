@@ -148,7 +148,7 @@ enum EtcdServerLimits {
   /// Guests leave a quarter of the quota and half of the connections to trusted clients.
   static let reservedQuotaDivisor: UInt64 = 4
   static let reservedConnectionsDivisor: Int = 2
-  /// See `HTTP2Limits.pongDelay`. Twice this is far below the keep-alive timeouts of etcd's clients.
+  /// See `HTTP2Limits.pongDelay`.
   static let pongDelay: Duration = .milliseconds(200)
   /// How long a connection may be open without having said what it speaks.
   static let firstBytesTimeout = Duration.seconds(30)

@@ -47,6 +47,28 @@ import Testing
     #expect(ping(peer, after: 60).last == "failed ENHANCE_YOUR_CALM")
   }
 
+  @Test(arguments: [false, true])
+  func `the keep-alives of an idle Martlet client are answered for ever`(isEarlierRelease: Bool) {
+    let (server, client) = (peer(), Transcript(.client))
+    var frames: [String] = []
+    for minute in 1...10 {
+      let now: Instant = Instant.origin.advanced(by: .seconds(60 * minute))
+      (server.connection.now, client.connection.now) = (now, now)
+      if isEarlierRelease {
+        client.connection.ping(HTTP2Connection.keepAlivePing)
+      } else {
+        _ = client.connection.keepAlive()
+      }
+      _ = server.receive(Array(client.connection.output.bytes))
+      client.connection.noteReceived(at: now)
+      frames += client.receive(Array(server.connection.output.bytes))
+      frames += client.takeOutput() + server.takeOutput()
+    }
+    let exchange: [String] = isEarlierRelease ? ["PING", "PING ack"] : ["SETTINGS", "SETTINGS ack"]
+    let expected: [String] = (1...10).flatMap { _ in exchange }
+    #expect(frames == expected)
+  }
+
   @Test("A PING that answers what was sent is forgiven: clients measure the path by them")
   func measuring() {
     let peer = peer()

@@ -8,6 +8,7 @@ import Testing
 /// When a server acknowledges a PING.
 @Suite struct PongDelayTests {
   typealias F = FrameBuilder
+  private let estimate: UInt64 = HTTP2Connection.goBandwidthPing
 
   private final class Silent: HTTP2Delegate {
     func http2(_ handler: HTTP2Handler, headers: HeaderBlock, on stream: StreamID, endStream: Bool) {}
@@ -22,11 +23,12 @@ import Testing
     let handler: HTTP2Handler
     let channel: EmbeddedChannel
 
-    init(delay: Duration? = .seconds(3_600)) throws {
+    init(delay: Duration? = .seconds(3_600), isSaturated: Bool = true) throws {
       var limits = HTTP2Limits()
       limits.pongDelay = delay
       (limits.keepAliveInterval, limits.keepAliveTimeout) = (.seconds(1 << 30), .seconds(1 << 30))
       handler = HTTP2Handler(connection: HTTP2Connection(role: .server, limits: limits), delegate: Silent())
+      if isSaturated { handler.connection.isSaturated = { true } }
       channel = EmbeddedChannel(handler: handler)
       try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
       try channel.writeInbound(ByteBuffer(bytes: F.preface + F.settings() + F.headers(1)))
@@ -38,8 +40,7 @@ import Testing
       handler.flush()
     }
 
-    func ping(_ opaque: UInt64, afterSilence: Bool = false) throws {
-      handler.connection.lastReceived = afterSilence ? .origin : HTTP2Handler.now().advanced(by: .seconds(60))
+    func ping(_ opaque: UInt64) throws {
       try channel.writeInbound(ByteBuffer(bytes: F.frame(FrameType.ping, F.bigEndian(opaque))))
     }
 
@@ -55,45 +56,46 @@ import Testing
     }
   }
 
-  @Test func `a PING after a small response waits, also through further small ones`() throws {
+  @Test func `a bandwidth estimate waits under saturation, also through small responses`() throws {
     let server = try Server()
     server.respond(bytes: 100)
-    try server.ping(1)
+    try server.ping(estimate)
     _ = server.handler.connection.sendData(StreamID(1), [1, 2, 3])
     server.handler.flush()
     #expect(try server.takePongs() == [])
     server.channel.embeddedEventLoop.advanceTime(to: .now() + .hours(2))
-    #expect(try server.takePongs() == [1])
+    #expect(try server.takePongs() == [estimate])
   }
 
   @Test func `the acknowledgement joins bulk data, or any write once it is due`() throws {
     let server = try Server()
     server.respond(bytes: 100)
-    try server.ping(1)
+    try server.ping(estimate)
     _ = server.handler.connection.sendData(StreamID(1), [UInt8](repeating: 0, count: PongDelay.bulkBytes))
     server.handler.flush()
-    #expect(try server.takePongs() == [1])
-    try server.ping(2)
+    #expect(try server.takePongs() == [estimate])
+    try server.ping(estimate)
     #expect(try server.takePongs() == [])
     server.handler.connection.now = server.handler.connection.pong.due
     _ = server.handler.connection.sendData(StreamID(1), [1])
     server.handler.flush()
-    #expect(try server.takePongs() == [2])
+    #expect(try server.takePongs() == [estimate])
   }
 
-  @Test func `a second PING releases the first, in order`() throws {
+  @Test func `a keep-alive releases the estimate, in order`() throws {
     let server = try Server()
     server.respond(bytes: 100)
-    try server.ping(1)
-    try server.ping(2)
-    #expect(try server.takePongs() == [1, 2])
+    try server.ping(estimate)
+    try server.ping(0)
+    #expect(try server.takePongs() == [estimate, 0])
   }
 
-  @Test(arguments: ["no response", "silence", "a full window", "no delay"])
+  @Test(arguments: ["not saturated", "another client's PING", "a full window", "no delay"])
   func `other PINGs are acknowledged at once`(cause: String) throws {
-    let server = try cause == "no delay" ? Server(delay: nil) : Server()
-    if cause != "no response" { server.respond(bytes: cause == "a full window" ? 100_000 : 100) }
-    try server.ping(1, afterSilence: cause == "silence")
-    #expect(try server.takePongs() == [1])
+    let server = try cause == "no delay" ? Server(delay: nil) : Server(isSaturated: cause != "not saturated")
+    server.respond(bytes: cause == "a full window" ? 100_000 : 100)
+    let opaque: UInt64 = cause == "another client's PING" ? 1 : estimate
+    try server.ping(opaque)
+    #expect(try server.takePongs() == [opaque])
   }
 }

@@ -129,7 +129,7 @@ private final class OutgoingCall: GRPCClientDelegate {
 }
 
 extension HTTP2Limits {
-  /// The kernel reports a dead peer, and grpc-go drops clients that ping more often than every five minutes.
+  /// The kernel reports a dead peer, so a plug-in that is merely slow keeps its connection.
   fileprivate static var unixSocket: HTTP2Limits {
     var limits = HTTP2Limits()
     limits.keepAliveInterval = .seconds(24 * 3_600)

@@ -282,14 +282,13 @@ extension HTTP2Connection {
     try spendControl()
     let opaque: UInt64 = loadBigEndian(payload, at: 0)
     if frame.flags & FrameFlags.acknowledgement == 0 {
-      let followsResponse: Bool = pings.forgives
-      defer { pings.forgives = false }
-      if let interval = limits.minimumPingInterval,
+      // Martlet's earlier clients send their keep-alive on idle connections too. Only the flood budget limits it.
+      if let interval = limits.minimumPingInterval, opaque != Self.keepAlivePing,
         !pings.allows(now: now, interval: streams.count > 0 ? interval : HTTP2Limits.idlePingInterval)
       {
         throw HTTP2Error(.enhanceYourCalm, "too_many_pings")
       }
-      acknowledgePing(opaque, followsResponse: followsResponse)
+      acknowledgePing(opaque)
       return nil
     }
     switch opaque {

@@ -26,13 +26,17 @@ extension HTTP2Connection {
     } else {
       add(SettingID.maxConcurrentStreams, limits.maxConcurrentStreams)
     }
-    settings.withUnsafeBytes { writeFrame(FrameType.settings, flags: 0, stream: 0, $0) }
-    unacknowledgedSettings += 1
+    writeSettings(settings)
     let growth = limits.connectionReceiveWindow - Self.defaultWindow
     if growth > 0 {
       writeWindowUpdate(0, growth)
       receiveWindow += growth
     }
+  }
+
+  private func writeSettings(_ settings: [UInt8]) {
+    writeFrame(FrameType.settings, flags: 0, stream: 0, settings)
+    unacknowledgedSettings += 1
   }
 
   /// Sends a PING whose answer comes as `.pong`.
@@ -58,14 +62,17 @@ extension HTTP2Connection {
     writeGoAway(lastStream: lastPeerStream, .noError, debug: "")
   }
 
-  /// Looks after silence: PINGs a quiet peer, and says false when one hasn't answered in time.
+  /// Looks after silence: probes a quiet peer, and says false when one hasn't answered in time.
+  ///
+  /// A server's probe is a PING. A client's is an empty SETTINGS frame, which must be acknowledged at once too (RFC 9113,
+  /// section 6.5.3): gRPC servers close connections that PING more often than a limit which they don't announce.
   public func keepAlive() -> Bool {
     if let sent = keepAliveSentAt {
       return now.nanoseconds(since: sent) < limits.keepAliveTimeout.wholeNanoseconds
     }
     if now.nanoseconds(since: lastReceived) >= limits.keepAliveInterval.wholeNanoseconds {
       keepAliveSentAt = now
-      ping(Self.keepAlivePing)
+      if role == .server { ping(Self.keepAlivePing) } else { writeSettings([]) }
     }
     return true
   }
@@ -73,7 +80,6 @@ extension HTTP2Connection {
   /// The glue has received bytes at `now`: the peer lives.
   public func noteReceived(at now: Instant) {
     self.now = now
-    wasSilent = now >= lastReceived.advanced(byNanoseconds: PongDelay.silenceNanoseconds)
     lastReceived = now
     if keepAliveSentAt != nil { keepAliveSentAt = nil }
   }

@@ -97,6 +97,8 @@ public final class HTTP2Connection {
   public internal(set) var eventHalves = StreamHalves()
   /// The time that budgets and keep-alives go by; the glue sets it once per read.
   public var now = Instant.origin
+  /// Returns whether the server is short of CPU time. Only then does `limits.pongDelay` apply.
+  public var isSaturated: () -> Bool = { false }
 
   // MARK: State of the whole connection
 
@@ -172,8 +174,6 @@ public final class HTTP2Connection {
   var streamErrorBudget: FloodBudget
   var emptyDataBudget: FloodBudget
   var lastReceived = Instant.origin
-  /// Whether the current read came after `PongDelay.silenceNanoseconds` without any.
-  var wasSilent: Bool = false
   var keepAliveSentAt: Instant?
 
   static let defaultWindow = 65_535
@@ -182,6 +182,8 @@ public final class HTTP2Connection {
   /// The opaque data of our own PINGs.
   static let keepAlivePing: UInt64 = 0x6D61_7274_6C65_7401
   static let drainPing: UInt64 = 0x6D61_7274_6C65_7402
+  /// The opaque data with which Go's gRPC client marks its bandwidth estimates. Its keep-alives carry zeros.
+  public static let goBandwidthPing: UInt64 = 0x0204_1010_090E_0707
 
   /// A connection whose first bytes (`start`) are still to be written.
   public init(

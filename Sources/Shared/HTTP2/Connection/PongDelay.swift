@@ -1,16 +1,17 @@
 import Primitives
 
-/// Decides when a server acknowledges a PING that follows one of its responses.
+/// Decides when a saturated server acknowledges the PINGs with which Go's gRPC client estimates the bandwidth.
 ///
-/// Go's gRPC client estimates the bandwidth with one PING at a time: it sends the next when it has the acknowledgement
-/// and receives more data. Acknowledged at once, nearly every small response costs both sides another read, write and
-/// wake-up. The estimate only serves to widen flow-control windows that are nearly full. So the acknowledgement waits
-/// while little data flows, and the client sends no further PING meanwhile.
+/// That client has one such PING under way at a time: it sends the next when it has the acknowledgement and receives
+/// more data. Acknowledged at once, nearly every small response costs both sides another read, write and wake-up. The
+/// estimate only serves to widen flow-control windows that are nearly full. So the acknowledgement waits while little
+/// data flows, and the client sends no further PING meanwhile.
+///
+/// Go's client sets no timeout for these PINGs. All other PINGs are acknowledged at once, because they may have a short
+/// one: gRPC's C core applies its PING timeout to bandwidth estimates too.
 struct PongDelay {
   /// A quarter of the initial flow-control window. Go's client widens a window once two thirds of it are in flight.
   static let bulkBytes: Int = 16 << 10
-  /// A PING after this much silence is taken for a keep-alive, which may have a short timeout.
-  static let silenceNanoseconds: UInt64 = 1_000_000_000
 
   /// The opaque data of the PING that waits for its acknowledgement.
   private(set) var held: UInt64?
@@ -32,12 +33,11 @@ struct PongDelay {
 
 extension HTTP2Connection {
   /// Acknowledges a PING, now or later.
-  func acknowledgePing(_ opaque: UInt64, followsResponse: Bool) {
+  func acknowledgePing(_ opaque: UInt64) {
     let wasHeld: Bool = pong.held != nil
     releasePong()
-    guard let delay = limits.pongDelay, followsResponse, !wasHeld, !wasSilent, queuedBytes == 0 else {
-      return writePong(opaque)
-    }
+    guard let delay = limits.pongDelay, opaque == Self.goBandwidthPing, !wasHeld, queuedBytes == 0, isSaturated()
+    else { return writePong(opaque) }
     pong.hold(opaque, until: now.advanced(by: delay))
   }
 

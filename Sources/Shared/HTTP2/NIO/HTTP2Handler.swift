@@ -219,7 +219,7 @@ public final class HTTP2Handler: ChannelInboundHandler, ChannelOutboundHandler {
     if connection.keepAlive() {
       flush()
     } else {
-      failure = HTTP2Error(.noError, "the peer did not answer a keep-alive PING")
+      failure = HTTP2Error(.noError, "the peer did not answer a keep-alive probe")
       close()
     }
   }

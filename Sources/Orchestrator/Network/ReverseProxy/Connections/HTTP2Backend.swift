@@ -83,7 +83,7 @@ final class HTTP2Backend: Link, HTTP2Delegate {
 
   init(to endpoint: Endpoint, on loop: ProxyLoop) {
     var limits = HTTP2Limits.proxy
-    // gRPC servers close connections that PING often. TCP's keep-alive notices a lost machine.
+    // TCP's keep-alive notices a lost machine, so a backend that is merely slow keeps its connection.
     limits.keepAliveInterval = HTTP2Limits.idlePingInterval
     connection = HTTP2Connection(role: .client, limits: limits, automaticWindowUpdates: false)
     self.endpoint = endpoint
