@@ -59,15 +59,29 @@ public struct VolumeView: ObjectView {
 
   /// Whether it is free, and what a claim asks for.
   public func fits(_ claim: VolumeClaimView) -> Bool {
-    let (own, wanted) = (object["spec"], claim.object["spec"])
-    let modes = Set(own["accessModes"].strings)
-    return self.claim.isNull && !isBeingDeleted && className == claim.className
-      && wanted["accessModes"].strings.allSatisfy(modes.contains)
-      && capacity >= claim.size
-      && (own["volumeAttributesClassName"].string ?? "") == (wanted["volumeAttributesClassName"].string ?? "")
-      && (own["volumeMode"].string ?? "Filesystem") == (wanted["volumeMode"].string ?? "Filesystem")
-      && (wanted["selector"].isNull
-        || ((try? LabelSelector(object: wanted["selector"]))?.matches(labels) ?? false))
+    let selector: Value = claim.object["spec"]["selector"]
+    return self.claim.isNull && mismatch(for: claim) == nil
+      && (selector.isNull || ((try? LabelSelector(object: selector))?.matches(labels) ?? false))
+  }
+
+  /// Why a claim can't have this volume, in Kubernetes' words. Quotas go by the claim's class, so the classes may differ
+  /// only if an administrator has reserved the volume.
+  ///
+  /// - Parameter isRecreated: the claim had lost this volume, and an operator has restored it.
+  package func mismatch(for claim: VolumeClaimView, isRecreated: Bool = false) -> String? {
+    if isBeingDeleted { return "the volume is marked for deletion \"\(name)\"" }
+    let (own, wanted): (Value, Value) = (object["spec"], claim.object["spec"])
+    // A block device that is taken for a file system would be formatted.
+    let hasMode: Bool = (own["volumeMode"].string == "Block") == (wanted["volumeMode"].string == "Block")
+    let otherMode: String? = hasMode ? nil : "incompatible volumeMode"
+    if isRecreated { return otherMode }
+    if capacity < claim.size { return "requested PV is too small" }
+    if self.claim.isNull, className != claim.className { return "storageClassName does not match" }
+    if (own["volumeAttributesClassName"].string ?? "") != (wanted["volumeAttributesClassName"].string ?? "") {
+      return "volumeAttributesClassName does not match"
+    }
+    let hasAccess: Bool = wanted["accessModes"].strings.allSatisfy(own["accessModes"].strings.contains)
+    return otherMode ?? (hasAccess ? nil : "incompatible accessMode")
   }
 }
 

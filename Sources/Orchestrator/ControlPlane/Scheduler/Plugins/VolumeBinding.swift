@@ -62,18 +62,13 @@ struct VolumeBinding {
 
     init(_ claim: VolumeClaimView, _ kind: StorageClassView, _ storage: PodStorage, assumed: VolumeView?) {
       (self.claim, name, className) = (claim, claim.name, claim.className)
-      let naming: [VolumeView] = storage.volumes.filter { claim.isNamed(by: $0.claim) && Self.canBind($0, to: claim) }
+      // The volume controller refuses a reserved volume that doesn't fit, so a pod would wait for it in vain.
+      let naming: [VolumeView] = storage.volumes.filter {
+        claim.isNamed(by: $0.claim) && $0.mismatch(for: claim) == nil
+      }
       reserved = naming.min { ($0.capacity, $0.name) < ($1.capacity, $1.name) } ?? assumed
       provisioning = VolumeProvisioning(claim, kind, storage.catalog)
       answers = claim.object["spec"]["selector"].isNull ? [:] : nil
-    }
-
-    /// The volume controller refuses a reserved volume of the wrong size or kind, so a pod would wait for it in vain.
-    private static func canBind(_ volume: VolumeView, to claim: VolumeClaimView) -> Bool {
-      let (own, wanted): (Value, Value) = (volume.object["spec"], claim.object["spec"])
-      return !volume.isBeingDeleted && volume.capacity >= claim.size
-        && (own["volumeMode"].string == "Block") == (wanted["volumeMode"].string == "Block")
-        && (own["volumeAttributesClassName"].string ?? "") == (wanted["volumeAttributesClassName"].string ?? "")
     }
 
     func accepts(_ entry: FreeVolumes.Entry) -> Bool {
