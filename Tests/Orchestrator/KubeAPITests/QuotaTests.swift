@@ -177,6 +177,11 @@ struct QuotaTests {
     #expect(!QuotaView(changed).isCounted)
   }
 
+  @Test func `keep the usage of a kind that can't be counted, and invent none`() {
+    let quota = QuotaView(Self.quota(["pods": "9", "cpu": "9", "secrets": "9"], used: ["pods": "3", "secrets": "3"]))
+    #expect(quota.counted(ResourceAmounts(), except: [Self.pods])["status"]["used"] == ["pods": "3", "secrets": "0"])
+  }
+
   @Test func `let a pod pay for one ResourceClaim at most`() {
     func claim(_ name: Value, of apiVersion: Value = "v1", uid: Value = "1") -> Value {
       var claim: Value = ["spec": ["devices": ["requests": [["exactly": ["deviceClassName": "gpu"]]]]]]

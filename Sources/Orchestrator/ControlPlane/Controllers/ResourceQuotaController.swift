@@ -76,16 +76,17 @@ struct ResourceQuotaController: Sendable {
 
   func run() async { await reconciler.run() }
 
-  private static func reconcile(
+  static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>
   ) async throws {
+    var failures: [GroupResource: any Error] = [:]
     do {
       // Read before what it counts: whatever is written meanwhile makes the update fail.
       // Kubernetes' role for this controller may list quotas, but not get one.
       let found = try await context.client.list(
         .resourceQuotas, namespace: key.namespace, fieldSelector: FieldSelector.text(name: key.name))
       guard let quota: Value = found["items"].elements.first else { return }
-      let counted: QuotaView = try await count(QuotaView(quota), context)
+      let counted: QuotaView = await count(QuotaView(quota), context, failures: &failures)
       let isNew = quota["status"]["hard"] != quota["spec"]["hard"]
       if isNew || QuotaView(quota).used != counted.used || !counted.stuckPods.isSubset(of: QuotaView(quota).stuckPods) {
         try await context.client.update(.resourceQuotas, counted.object, subresource: "status")
@@ -95,28 +96,39 @@ struct ResourceQuotaController: Sendable {
       let isYoung = age >= .zero && age < firstCheck
       queue.add(key, after: isNew || isYoung ? firstCheck : period)
     } catch let error as StatusError where error.code == 404 {}
+    if let first = failures.min(by: { "\($0.key)" < "\($1.key)" }) { throw first.value }
   }
 
   /// The quota with what the objects of its namespace use now.
-  private static func count(_ quota: QuotaView, _ context: ControllerContext) async throws -> QuotaView {
+  ///
+  /// - Parameter failures: gets the kinds that can't be counted. Their usage stays as it was, or unknown.
+  private static func count(
+    _ quota: QuotaView, _ context: ControllerContext, failures: inout [GroupResource: any Error]
+  ) async -> QuotaView {
     let isExtended: Bool = quota.boundsExtendedResources(in: context.client.servedVersion.current)
     var objects: [GroupResource: [Value]] = [:]
     for resource in quota.resources.union(isExtended ? [QuotaResources.deviceClaims] : []) {
-      objects[resource] = []
-      if let type = try await type(of: resource, context) {
+      do {
+        guard let type = try await type(of: resource, context) else { continue }
         objects[resource] = try await context.client.list(type, namespace: quota.namespace)["items"].elements
-      }
+      } catch { failures[resource] = error }
     }
     var extended: ExtendedResourceQuota?
     if isExtended, let claims: [Value] = objects[QuotaResources.deviceClaims], !claims.isEmpty {
       let pods: [String: [Value]] = Dictionary(grouping: objects[QuotaResources.pods] ?? []) { PodView($0).name }
-      let classes: [Value] = try await context.client.list(.deviceClasses)["items"].elements
-      extended = ExtendedResourceQuota(classes: classes, claims: claims) { pods[$0]?.first }
+      do {
+        let classes: [Value] = try await context.client.list(.deviceClasses)["items"].elements
+        extended = ExtendedResourceQuota(classes: classes, claims: claims) { pods[$0]?.first }
+      } catch { failures[QuotaResources.deviceClaims] = error }
     }
-    let updated: QuotaView = quota.recordingStuckPods(among: objects[QuotaResources.pods] ?? [], now: .now)
+    // Claims add to the pods' usage of extended resources, so the pods alone would count too little.
+    if isExtended, let error = failures[QuotaResources.deviceClaims] { failures[QuotaResources.pods] = error }
+    let updated: QuotaView =
+      failures[QuotaResources.pods] == nil
+      ? quota.recordingStuckPods(among: objects[QuotaResources.pods] ?? [], now: .now) : quota
     var used = ResourceAmounts()
     for (resource, objects) in objects { used.add(updated.usage(of: objects, resource, extended: extended)) }
-    return QuotaView(updated.counted(used))
+    return QuotaView(updated.counted(used, except: Set(failures.keys)))
   }
 
   /// The built-in, custom or aggregated kind, if it exists and its objects live in namespaces.

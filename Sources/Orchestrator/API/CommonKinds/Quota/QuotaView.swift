@@ -51,6 +51,20 @@ public struct QuotaView: ObjectView {
     return quota
   }
 
+  /// The quota with a new count of some kinds. The usage of the `uncounted` kinds stays as it is, or unknown.
+  package func counted(_ new: ResourceAmounts, except uncounted: Set<GroupResource>) -> Value {
+    var merged: ResourceAmounts = ResourceAmounts()
+    let old: ResourceAmounts = used
+    for (name, _) in wanted.amounts {
+      if !uncounted.contains(QuotaResources.resource(using: name)) {
+        merged[name] = new[name]
+      } else if let known = old.find(name) {
+        merged[name] = known
+      }
+    }
+    return counted(merged)
+  }
+
   // MARK: Scopes
 
   /// Whether it is about an object. One with scopes is about the pods, or the claims, that are in all of them.
