@@ -1,4 +1,4 @@
-import HostEnvironment
+import HTTP1Client
 import KubeAPI
 import KubeClient
 import Logging
@@ -128,12 +128,7 @@ public struct ControllerManager: Sendable {
   private static func waitForCaches(_ context: ControllerContext) async {
     for informer in context.informers.all where informer.type != .secrets { await informer.waitUntilSynced() }
     let secrets = context.informer(.secrets)
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { await secrets.waitUntilSynced() }
-      group.addTask { try? await Task.pause(for: secretsWait) }
-      await group.next()
-      group.cancelAll()
-    }
+    _ = await within(secretsWait) { await secrets.waitUntilSynced() }
     if !secrets.isSynced, !Task.isCancelled {
       context.log.error("Secrets can't be listed: they are not garbage-collected, and token Secrets are not filled")
     }

@@ -1,3 +1,4 @@
+import HTTP1Client
 import HostEnvironment
 import KubeAPI
 import KubeClient
@@ -157,15 +158,10 @@ struct GarbageCollector: Sendable {
 
   func run() async {
     // Custom kinds may go at any moment, and are judged by the API server's own word until they are known.
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask {
-        for informer in kinds.builtIn where !informer.isSynced {
-          if await client.serves(informer.type) { await informer.waitUntilSynced() }
-        }
+    _ = await within(Self.cacheTimeout) {
+      for informer in kinds.builtIn where !informer.isSynced {
+        if await client.serves(informer.type) { await informer.waitUntilSynced() }
       }
-      group.addTask { try? await Task.pause(for: Self.cacheTimeout) }
-      await group.next()
-      group.cancelAll()
     }
     async let lookups: Void = unseenOwners.run()
     await reconciler.run()
