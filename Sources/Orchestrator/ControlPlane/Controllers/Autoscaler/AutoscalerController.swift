@@ -51,10 +51,7 @@ struct AutoscalerController: Sendable {
       plan = .unscalable(autoscaler, "\(error)", now: .now)
     }
     try Task.checkCancellation()
-    for event in plan.events {
-      context.events.record(
-        autoscaler, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
-    }
+    for event in plan.events { context.events.record(autoscaler, event) }
     if plan.autoscaler["status"] == autoscaler["status"] { return }
     do {
       try await context.client.update(.autoscalers, plan.autoscaler, subresource: "status")

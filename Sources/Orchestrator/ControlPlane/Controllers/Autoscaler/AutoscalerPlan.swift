@@ -10,7 +10,7 @@ struct AutoscalerPlan: Equatable {
   var replicas: Int64?
   /// The autoscaler with its new status.
   var autoscaler: Value
-  var events: [JobPlan.Event] = []
+  var events: [PlanEvent] = []
 
   /// Why `replicas` changes, for the event.
   private var cause: String = ""
@@ -88,7 +88,7 @@ struct AutoscalerPlan: Equatable {
     autoscaler["status"]["lastScaleTime"] = Value(now)
     set(
       "AbleToScale", true, "SucceededRescale", "the HPA controller was able to update the target scale to \(replicas)")
-    events.append(JobPlan.Event(reason: "SuccessfulRescale", message: message))
+    events.append(PlanEvent(reason: "SuccessfulRescale", message: message))
   }
 
   /// Where the target, or its number of pods, can't be found out.
@@ -107,7 +107,7 @@ struct AutoscalerPlan: Equatable {
   }
 
   private mutating func warn(_ reason: String, _ message: String) {
-    events.append(JobPlan.Event(isWarning: true, reason: reason, message: message))
+    events.append(PlanEvent(isWarning: true, reason: reason, message: message))
   }
 
   private mutating func report(_ problem: AutoscalerSelectors.Problem) {
@@ -157,7 +157,7 @@ struct AutoscalerPlan: Equatable {
       }
     }
     autoscaler["status"]["currentMetrics"] = values.isEmpty ? nil : .array(values)
-    events += failures.map { JobPlan.Event(isWarning: true, reason: $0.reason, message: $0.message) }
+    events += failures.map { PlanEvent(isWarning: true, reason: $0.reason, message: $0.message) }
     if let best, failures.isEmpty || best.replicas >= current {
       set(
         "ScalingActive", true, "ValidMetricFound",

@@ -41,7 +41,7 @@ struct CronJobController: Sendable {
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     // An old status would start a Job again that has run and is gone.
     if plan.create != nil, try await !context.isCurrent(cron, .cronJobs) { return }
-    for event in plan.events { note(object, event, context) }
+    for event in plan.events { context.events.record(object, event) }
     var failure: (any Error)?
     if let job = plan.create {
       // Earlier Jobs may fill a quota, but one that can't be deleted doesn't stop the schedule.
@@ -50,9 +50,7 @@ struct CronJobController: Sendable {
       let name = AnyObjectView(job).name
       do {
         let made = try await expectations.create(job, .jobs, for: key, context.client)
-        note(
-          object, JobPlan.Event(reason: "SuccessfulCreate", message: "Created job \(name)"),
-          context)
+        context.events.record(object, .normal, reason: "SuccessfulCreate", message: "Created job \(name)")
         plan.status["active"].append([
           "kind": "Job", "apiVersion": "batch/v1", "namespace": Value(key.namespace),
           "name": Value(name), "uid": made["metadata"]["uid"],
@@ -62,11 +60,7 @@ struct CronJobController: Sendable {
         where error.reason == .alreadyExists || error.isTerminating
       {
       } catch {
-        note(
-          object,
-          JobPlan.Event(
-            isWarning: true, reason: "FailedCreate", message: "Error creating job: \(error)"),
-          context)
+        context.events.record(object, .warning, reason: "FailedCreate", message: "Error creating job: \(error)")
         failure = error
         plan.status["lastScheduleTime"] = object["status"]["lastScheduleTime"]
       }
@@ -106,22 +100,13 @@ struct CronJobController: Sendable {
       do {
         try await context.client.delete(
           .jobs, namespace: key.namespace, name: name, uid: uid, propagation: "Background")
-        note(
-          object, JobPlan.Event(reason: "SuccessfulDelete", message: "Deleted job \(name)"),
-          context)
+        context.events.record(object, .normal, reason: "SuccessfulDelete", message: "Deleted job \(name)")
       } catch let error as StatusError where error.code == 404 {
       } catch {
-        note(object, JobPlan.Event(isWarning: true, reason: "FailedDelete", message: "Deleted job: \(error)"), context)
+        context.events.record(object, .warning, reason: "FailedDelete", message: "Deleted job: \(error)")
         failure = error
       }
     }
     return failure
-  }
-
-  private static func note(
-    _ object: Value, _ event: JobPlan.Event, _ context: ControllerContext
-  ) {
-    context.events.record(
-      object, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
   }
 }

@@ -10,7 +10,7 @@ struct CronJobPlan: Equatable {
   /// Finished Jobs that the history has no room for.
   var delete: [String] = []
   var status: Value = [:]
-  var events: [JobPlan.Event] = []
+  var events: [PlanEvent] = []
   /// Seconds until the next time of the schedule.
   var checkAgainAfter: Int64?
   /// What the CronJob's next plan starts from.
@@ -40,7 +40,7 @@ struct CronJobPlan: Equatable {
     let zone: String? = inlineZone ?? cron.object["spec"]["timeZone"].string
     guard offset(zone, now) != nil else {
       plan.events.append(
-        JobPlan.Event(
+        PlanEvent(
           isWarning: true, reason: "UnknownTimeZone",
           message: "invalid timeZone: \(quoted(zone ?? "")): unknown time zone \(zone ?? "")"))
       return plan
@@ -48,7 +48,7 @@ struct CronJobPlan: Equatable {
     guard cron.object["spec"]["suspend"] != true else { return plan }
     if inlineZone != nil {
       plan.events.append(
-        JobPlan.Event(
+        PlanEvent(
           isWarning: true, reason: "UnsupportedSchedule",
           message: "CRON_TZ or TZ used in schedule \(quoted(text)) is not officially supported; use timeZone"))
     }
@@ -57,7 +57,7 @@ struct CronJobPlan: Equatable {
       plan.start(cron, jobs, schedule, now) { offset(zone, $0) ?? 0 }
     } catch {
       plan.events.append(
-        JobPlan.Event(
+        PlanEvent(
           isWarning: true, reason: "UnparseableSchedule",
           message: "unparseable schedule: \(quoted(text)) : \(error.description)"))
     }
@@ -82,7 +82,7 @@ struct CronJobPlan: Equatable {
           active.append(known ?? Self.reference(to: job))
         } else {
           events.append(
-            JobPlan.Event(
+            PlanEvent(
               isWarning: true, reason: "UnexpectedJob",
               message: "Saw a job that the controller did not create or forgot: \(job.name)"))
         }
@@ -91,7 +91,7 @@ struct CronJobPlan: Equatable {
       if known != nil, !delete.contains(job.name) {
         let end = job.condition("Complete")?["status"] == "True" ? "Complete" : "Failed"
         events.append(
-          JobPlan.Event(
+          PlanEvent(
             reason: "SawCompletedJob", message: "Saw completed job: \(job.name), condition: \(end)")
         )
       }
@@ -104,7 +104,7 @@ struct CronJobPlan: Equatable {
     let uids = Set(jobs.map(\.uid))
     for known in cron.object["status"]["active"].elements where !uids.contains(known["uid"].string ?? "") {
       let name = known["name"].string ?? ""
-      events.append(JobPlan.Event(reason: "MissingJob", message: "Active job went missing: \(name)"))
+      events.append(PlanEvent(reason: "MissingJob", message: "Active job went missing: \(name)"))
     }
     status["active"] = active.isEmpty ? .null : .array(active)
   }
@@ -138,7 +138,7 @@ struct CronJobPlan: Equatable {
     guard let next = schedule.next(after: now, since: start, offset: offset) else {
       // The 31st of February: well written, and never there. The words are Kubernetes'.
       events.append(
-        JobPlan.Event(
+        PlanEvent(
           isWarning: true, reason: "InvalidSchedule",
           message: "invalid schedule: \(cron.object["spec"]["schedule"].string ?? "") : "
             + "time difference between two schedules is less than 1 second"))
@@ -147,7 +147,7 @@ struct CronJobPlan: Equatable {
     // The times up to `start` may have run, and none runs twice.
     if let start, start.since(now) > Self.clockSkew {
       events.append(
-        JobPlan.Event(
+        PlanEvent(
           isWarning: true, reason: "ClockSetBack",
           message:
             "The CronJob was created or last ran at \(start), which is in the future. No Job starts before then; "
@@ -160,7 +160,7 @@ struct CronJobPlan: Equatable {
     memory?.pendingTime = due
     if missed > Self.mostMissed {
       events.append(
-        JobPlan.Event(
+        PlanEvent(
           isWarning: true, reason: "TooManyMissedTimes",
           message: "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or "
             + "check clock skew"))
@@ -175,7 +175,7 @@ struct CronJobPlan: Equatable {
     switch cron.object["spec"]["concurrencyPolicy"].string {
     case "Forbid" where !running.isEmpty:
       events.append(
-        JobPlan.Event(
+        PlanEvent(
           reason: "JobAlreadyActive",
           message: "Not starting job because prior execution is running and concurrency policy is "
             + "Forbid"))

@@ -6,7 +6,7 @@ struct AnnotatedRollback {
 
   /// The Deployment to write. It lacks the annotation, also if the rollback is impossible.
   private(set) var deployment: Value
-  let event: JobPlan.Event
+  let event: PlanEvent
 
   /// Nil if no rollback is due.
   init?(_ view: DeploymentView, _ sets: [ReplicaSetView]) {
@@ -17,13 +17,13 @@ struct AnnotatedRollback {
     let rollout: Rollout = Rollout(view, sets)
     let revision: Int64 = requested != 0 ? requested : rollout.old.map { Rollout.revision($0.object) }.max() ?? 0
     guard revision != 0, let target = rollout.all.first(where: { Rollout.revision($0.object) == revision }) else {
-      event = JobPlan.Event(
+      event = PlanEvent(
         isWarning: true, reason: "DeploymentRollbackRevisionNotFound",
         message: revision == 0 ? "Unable to find last revision." : "Unable to find the revision to rollback to.")
       return
     }
     guard target.uid != rollout.new?.uid else {
-      event = JobPlan.Event(
+      event = PlanEvent(
         isWarning: true, reason: "DeploymentRollbackTemplateUnchanged",
         message: "The rollback revision contains the same template as current deployment \"\(view.name)\"")
       return
@@ -33,7 +33,7 @@ struct AnnotatedRollback {
     where !DeploymentPlan.ownAnnotations.contains(key) {
       deployment["metadata"]["annotations"][key] = target.annotations[key]
     }
-    event = JobPlan.Event(
+    event = PlanEvent(
       reason: "DeploymentRollback", message: "Rolled back deployment \"\(view.name)\" to revision \(revision)")
   }
 }

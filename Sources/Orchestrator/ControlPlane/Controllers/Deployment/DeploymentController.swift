@@ -47,9 +47,7 @@ struct DeploymentController: Sendable {
         return queue.add(key, after: Expectations.patience)
       }
       try await context.client.update(.deployments, rollback.deployment)
-      let event: JobPlan.Event = rollback.event
-      return context.events.record(
-        object, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
+      return context.events.record(object, rollback.event)
     }
     let runningOldPods =
       deployment.isRecreate

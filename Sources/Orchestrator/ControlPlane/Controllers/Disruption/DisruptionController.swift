@@ -98,10 +98,7 @@ struct DisruptionController: Sendable {
         return queue.add(key, after: .seconds(1))
       }
     }
-    for event in plan.events {
-      context.events.record(
-        object, event.isWarning ? .warning : .normal, reason: event.reason, message: event.message)
-    }
+    for event in plan.events { context.events.record(object, event) }
     if plan.status != object["status"] {
       var updated = object
       updated["status"] = plan.status

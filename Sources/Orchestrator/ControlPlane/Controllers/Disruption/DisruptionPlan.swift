@@ -6,7 +6,7 @@ struct DisruptionPlan: Equatable {
   struct Failure: Error { var reason: String }
 
   var status: Value
-  var events: [JobPlan.Event] = []
+  var events: [PlanEvent] = []
   var checkAgainAfter: Int64?
   /// The pods whose eviction was granted, but never carried out.
   var overdue: Set<String> = []
@@ -59,11 +59,11 @@ struct DisruptionPlan: Equatable {
         let message: String =
           "Pod \(pod.name) has no controller, so it is not among the expected pods, and this budget may allow "
           + "too many evictions or none. Set spec.minAvailable to an integer."
-        plan.events.append(JobPlan.Event(isWarning: true, reason: "UnmanagedPods", message: message))
+        plan.events.append(PlanEvent(isWarning: true, reason: "UnmanagedPods", message: message))
       }
     }
     if matching.isEmpty {
-      plan.events.append(JobPlan.Event(reason: "NoPods", message: "No matching pods found"))
+      plan.events.append(PlanEvent(reason: "NoPods", message: "No matching pods found"))
     }
     if !spec["maxUnavailable"].isNull {
       let amount = spec["maxUnavailable"].scaled(to: expected, roundsUp: true) ?? 0
@@ -116,7 +116,7 @@ struct DisruptionPlan: Equatable {
     object.setCondition(
       "DisruptionAllowed", status: "False", reason: "SyncFailed", message: reason, now: now,
       extra: ["observedGeneration": object["status"]["observedGeneration"]])
-    let event = JobPlan.Event(
+    let event = PlanEvent(
       isWarning: true, reason: "CalculateExpectedPodCountFailed",
       message: "Failed to calculate the number of expected pods: \(reason)")
     return DisruptionPlan(status: object["status"], events: [event])

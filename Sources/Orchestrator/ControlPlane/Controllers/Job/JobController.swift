@@ -85,11 +85,7 @@ struct JobController: Sendable {
       // An old status lacks the successes of pods that were released since.
       return
     }
-    for event in plan.events {
-      context.events.record(
-        object, event.isWarning ? .warning : .normal, reason: event.reason,
-        message: event.message)
-    }
+    for event in plan.events { context.events.record(object, event) }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     let released: Set<String> = Set(plan.release)
     let refusal: StatusError? = try await release(each: pods.filter { released.contains($0.name) }, context)

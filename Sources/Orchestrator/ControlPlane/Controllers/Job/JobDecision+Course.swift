@@ -19,7 +19,7 @@ extension JobDecision {
         object.setCondition(
           "Suspended", status: "True", reason: "JobSuspended", message: "Job suspended", now: now,
           extra: ["lastProbeTime": Value(now)])
-        plan.events.append(JobPlan.Event(reason: "Suspended", message: "Job suspended"))
+        plan.events.append(PlanEvent(reason: "Suspended", message: "Job suspended"))
       }
       // The time of a pause doesn't count against the deadline.
       object["status"].remove("startTime")
@@ -29,7 +29,7 @@ extension JobDecision {
       object.setCondition(
         "Suspended", status: "False", reason: "JobResumed", message: "Job resumed", now: now,
         extra: ["lastProbeTime": Value(now)])
-      plan.events.append(JobPlan.Event(reason: "Resumed", message: "Job resumed"))
+      plan.events.append(PlanEvent(reason: "Resumed", message: "Job resumed"))
     }
   }
 
@@ -133,16 +133,16 @@ extension JobDecision {
       isFailure ? "Failed" : "Complete", status: "True", reason: reason, message: message,
       now: now, extra: ["lastProbeTime": Value(now)])
     if isFailure {
-      plan.events.append(JobPlan.Event(isWarning: true, reason: reason, message: message))
+      plan.events.append(PlanEvent(isWarning: true, reason: reason, message: message))
     } else {
       object["status"]["completionTime"] = Value(max(now, start))
       if successes > job.completions ?? .max {
         plan.events.append(
-          JobPlan.Event(
+          PlanEvent(
             isWarning: true, reason: "TooManySucceededPods",
             message: "Too many succeeded pods running after completion count reached"))
       }
-      plan.events.append(JobPlan.Event(reason: "Completed", message: "Job completed"))
+      plan.events.append(PlanEvent(reason: "Completed", message: "Job completed"))
     }
   }
 

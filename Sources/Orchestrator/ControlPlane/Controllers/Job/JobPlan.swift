@@ -34,11 +34,7 @@ public struct JobPlan: Sendable, Equatable {
   /// What the Job's next plan starts from; nil if the Job has finished, or each index has its own back-off.
   public var backoff: JobBackoff?
 
-  public struct Event: Sendable, Equatable {
-    public var isWarning = false
-    public var reason: String
-    public var message: String
-  }
+  public typealias Event = PlanEvent
 
   static let finalizer = "batch.kubernetes.io/job-tracking"
   static let indexKey = "batch.kubernetes.io/job-completion-index"

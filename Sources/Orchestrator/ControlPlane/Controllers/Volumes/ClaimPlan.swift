@@ -17,18 +17,7 @@ public enum ClaimPlan: Sendable, Equatable {
   case lost(Notice)
 
   /// What to tell whoever looks at the claim.
-  public struct Notice: Sendable, Equatable {
-    public var isWarning: Bool
-    public var reason: String
-    public var message: String
-
-    static func normal(_ reason: String, _ message: String) -> Notice {
-      Notice(isWarning: false, reason: reason, message: message)
-    }
-    static func warning(_ reason: String, _ message: String) -> Notice {
-      Notice(isWarning: true, reason: reason, message: message)
-    }
-  }
+  public typealias Notice = PlanEvent
 
   /// What to say on a claim that waits; nil for one that doesn't.
   var notice: Notice? {

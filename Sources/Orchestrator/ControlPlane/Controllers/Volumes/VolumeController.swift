@@ -172,8 +172,7 @@ struct VolumeController: Sendable {
     _ notice: ClaimPlan.Notice?, _ subject: some ObjectView, _ context: ControllerContext
   ) {
     guard let notice else { return }
-    context.events.record(
-      subject.object, notice.isWarning ? .warning : .normal, reason: notice.reason, message: notice.message)
+    context.events.record(subject.object, notice)
   }
 
   /// Makes both name each other: first the volume, which only one claim can have.
