@@ -380,7 +380,7 @@ folder("Tests/Orchestrator") {
   tests("SchedulerTests", data: ["Golden"]).uses("HostEnvironment KubeAPI Scheduler TestKit KubeClient KubeYAML")
   tests("NodeNetworkTests").uses("NodeNetwork Primitives")
   tests("ServiceProxyTests", data: ["Golden"])
-    .uses("KubeAPI KubeClient Netfilter ServiceProxy TestKit Primitives NIOCore NIOPosix Logging")
+    .uses("KubeAPI KubeClient Netfilter ServiceProxy TestKit Primitives NIOCore NIOPosix Logging HTTPServer")
   tests("IngressTests")
     .uses("HTTP2 KubeAPI KubeClient Ingress IngressRules ReverseProxy Primitives Reachability PKI NIOCore SwiftASN1")
     .uses("X509 Crypto")
