@@ -28,6 +28,9 @@ import Testing
     for (name, words) in zip(["a", "b", "c", "d"], row.items) {
       var node: Value = ["metadata": ["name": Value(name)]]
       if words.contains("tainted") { node["spec"]["taints"] = [["key": "k", "effect": "NoSchedule"]] }
+      if words.contains("dead") {
+        node["spec"]["taints"].append(["key": Value(NodeHealthPlan.unreachableKey), "effect": "NoExecute"])
+      }
       if !words.contains("unlabelled") { node["metadata"]["labels"]["pool"] = "a" }
       if !words.contains("gone") { nodes.append(NodeView(node)) }
       for (index, word) in words.filter({ $0.hasPrefix("old") || $0.hasPrefix("new") }).enumerated() {
@@ -84,6 +87,24 @@ import Testing
       let plan: DaemonSetPlan = decide(row)
       let steps: [String] = plan.create.map { "+" + $0 } + plan.delete.map { "-" + $0 }
       #expect(steps.joined(separator: " ") == row.outcome, "\(row.rule)")
+    }
+  }
+
+  @Test func `names the unready nodes that block an update`() {
+    let table: String = """
+      a pod can't terminate | down=1 | dead tainted old-ending, old | a
+      the new version broke its nodes | down=2 | dead tainted new-unready, dead tainted new-unready, old | a b
+      the limit leaves room | down=2 | dead tainted old-ending, new-unready, old |
+      a ready node only takes its time | down=1 | tainted old-ending, old |
+      all other nodes are updated | down=1 | dead tainted old-ending, new |
+      but this one needs a pod too | down=2 | dead old-ending, new | a
+      a surge can't start its pod | surge=1 | dead old new-Pending, old | a
+      there is no update | down=1 | dead new-unready, new |
+      """
+    for row in SetCase.table(table) {
+      let plan: DaemonSetPlan = decide(row)
+      #expect(plan.blockingNodes.joined(separator: " ") == row.outcome, "\(row.rule)")
+      #expect((plan.warning != nil && plan.checkAgainAfter == 600) == !row.outcome.isEmpty, "\(row.rule)")
     }
   }
 

@@ -78,6 +78,7 @@ struct DaemonSetController: Sendable {
         failures.note(key, hash: hash, node: DaemonSetPlan.node(of: pod) ?? "", now: .now)
       }
       reportFinished(among: pods, plan, object, context)
+      if let warning: PlanEvent = plan.warning { context.events.record(object, warning) }
       do {
         try await PodCreation.delete(plan.delete, among: pods, of: object, key, context, expectations)
       } catch {

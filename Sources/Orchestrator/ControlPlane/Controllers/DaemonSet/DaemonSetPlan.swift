@@ -17,10 +17,26 @@ public struct DaemonSetPlan: Sendable, Equatable {
   public var failed: [String] = []
   /// Pods that succeeded, among those to delete.
   var succeeded: [String] = []
+  /// The nodes that aren't ready, if the update can't go on without them.
+  var blockingNodes: [String] = []
   public var status: Value = [:]
   public var checkAgainAfter: Int64?
 
   static let mostPerStep = 250
+  /// Events expire, so a blocked update is reported again after this many seconds.
+  static let reminderSeconds: Int64 = 600
+  static let mostNamedNodes: Int = 5
+
+  /// No count in the status shows that nodes block the update, so an event does.
+  var warning: PlanEvent? {
+    if blockingNodes.isEmpty { return nil }
+    let names: String = blockingNodes.prefix(Self.mostNamedNodes).joined(separator: ", ")
+    let unnamed: Int = blockingNodes.count - Self.mostNamedNodes
+    return .warning(
+      "UpdateBlocked",
+      "The update waits for nodes that are not ready: \(names)\(unnamed > 0 ? " and \(unnamed) more" : ""). "
+        + "Check whether the new version broke them, then repair or delete them.")
+  }
 
   /// Whether a node should get a pod, and whether one that is there may stay.
   ///
@@ -251,17 +267,33 @@ extension DaemonSetPlan {
       let serving: [Site] = outdated.filter { isAvailable($0.pods[0]) }
       let emptied: [Site]
       if let maxSurge: Int = limit("maxSurge", of: suitable.count), maxSurge > 0 {
-        let room: Int = maxSurge - sites.count { $0.pods.count > 1 }
+        let busy: [Site] = sites.filter { $0.pods.count > 1 }
+        let room: Int = maxSurge - busy.count
+        noteBlockingNodes(among: busy, limit: maxSurge, waiting: serving)
         plan.create += idle.filter(\.takesPods).map(\.name)
         plan.create += serving.filter(\.takesPods).prefix(max(0, room)).map(\.name)
         let spare: Int = sites.count { $0.pods.contains(where: isAvailable) } - suitable.count
         emptied = idle.filter { !$0.takesPods } + serving.filter { !$0.takesPods }.prefix(max(0, spare))
       } else {
         let maxUnavailable: Int = max(limit("maxUnavailable", of: suitable.count) ?? 0, min(suitable.count, 1))
-        let room: Int = maxUnavailable - sites.count { $0.pods.count != 1 || !isAvailable($0.pods[0]) }
+        let busy: [Site] = sites.filter { $0.pods.count != 1 || !isAvailable($0.pods[0]) }
+        let room: Int = maxUnavailable - busy.count
+        noteBlockingNodes(among: busy, limit: maxUnavailable, waiting: serving)
         emptied = idle + serving.prefix(max(0, room))
       }
       plan.delete += emptied.map { $0.pods[0].name }
+    }
+
+    /// Unready nodes block an update if they use up its limit, or if they need a new pod and all others have had their turn.
+    private mutating func noteBlockingNodes(among busy: [Site], limit: Int, waiting: [Site]) {
+      let keys: [String?] = [NodeHealthPlan.notReadyKey, NodeHealthPlan.unreachableKey]
+      let unready: Set<String> = Set(
+        nodes.filter { $0.taints.contains { keys.contains($0["key"].string) } }.map(\.name))
+      let isLastTurn: Bool = !waiting.contains(where: \.takesPods)
+      let stuck: [Site] = busy.filter { unready.contains($0.name) && ($0.takesPods || !isLastTurn) }
+      guard stuck.count >= (isLastTurn ? 1 : limit) else { return }
+      plan.blockingNodes = stuck.map(\.name)
+      plan.checkAgainAfter = min(plan.checkAgainAfter ?? .max, DaemonSetPlan.reminderSeconds)
     }
 
     // MARK: Status
