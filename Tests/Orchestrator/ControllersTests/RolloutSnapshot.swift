@@ -8,6 +8,8 @@ import TestKit
 /// The command takes the words of `apply`, and also `ending`, `revision=N`, the last status as `was=TOTAL/UPDATED/AVAILABLE`,
 /// and `progress=REASON` as of `ago=SECONDS`. Each input line is a ReplicaSet, in order of revision:
 /// `IMAGE SIZE [pods=N] [available=N] [desired=TEXT] [max=TEXT] [failure=REASON] [ending] [unobserved]`.
+/// With `observed`, the last status is of this generation. With `dip=FIELD`, a count of the first ReplicaSet fell and rose
+/// again since then. `then-edit` adds a second decision, for the next generation.
 enum RolloutSnapshot {
   static func decide(_ command: GoldenCommand) -> String {
     var world = RolloutWorld()
@@ -21,6 +23,7 @@ enum RolloutSnapshot {
     deployment["metadata"]["annotations"][DeploymentPlan.revisionKey] = Value(
       command.value("revision") ?? "\(sets.count)")
     if command.has("ending") { deployment["metadata"]["deletionTimestamp"] = Value(world.now) }
+    if command.has("observed") { deployment["status"]["observedGeneration"] = Value(world.view.generation) }
     let counts: [Int] = (command.value("was") ?? "").split(separator: "/").compactMap { Int($0) }
     for (field, count) in zip(["replicas", "updatedReplicas", "availableReplicas"], counts) {
       deployment["status"][field] = Value(count)
@@ -37,8 +40,19 @@ enum RolloutSnapshot {
       world.restore(deployment: rollback.deployment, sets: sets)
       lines = [rollback.event.message, world.view.annotations.jsonString]
     }
-    let (steps, seconds) = world.stepDeployment()
+    var changes = CountChanges()
+    if let field = command.value("dip"), let set = sets["1"] {
+      var dipped: Value = set
+      dipped["status"][field] = 0
+      changes = CountChanges(from: set, to: dipped)
+      changes.formUnion(CountChanges(from: dipped, to: set))
+    }
+    let (steps, seconds) = world.stepDeployment(after: changes)
     lines += steps
+    if command.has("then-edit") {
+      world.apply(GoldenCommand(text: "apply history=7"))
+      lines += ["edit"] + world.stepDeployment().lines
+    }
     if command.value("was") != nil {
       lines.append(world.conditions)
       if let seconds { lines.append("again after \(seconds) s") }

@@ -24,6 +24,7 @@ struct RolloutWorld {
   private(set) var pods: [Pod] = []
   private(set) var clock: Int64 = 1_000_000
   private var made = 0
+  private let pauses = InheritedPauses()
   /// Whether the promise's two halves held when last looked at.
   private var keepsMaximum = false
   private var keepsMinimum = false
@@ -139,12 +140,11 @@ struct RolloutWorld {
   // MARK: The controllers
 
   /// One call of the Deployment controller; its steps as text.
-  mutating func stepDeployment() -> (lines: [String], checkAgain: Int64?) {
+  mutating func stepDeployment(after changes: CountChanges = CountChanges()) -> (lines: [String], checkAgain: Int64?) {
+    let rollout = Rollout(view, sets.values.map { ReplicaSetView($0) })
     let plan = DeploymentPlan.decide(
-      view, replicaSets: sets.values.map { ReplicaSetView($0) },
-      runningOldPods: Rollout(view, sets.values.map { ReplicaSetView($0) }).old.contains { set in
-        pods.contains { $0.set == set.name }
-      }, now: now)
+      rollout, runningOldPods: rollout.old.contains { set in pods.contains { $0.set == set.name } }, changes: changes,
+      isInheritedPause: pauses.contains(rollout), now: now)
     var lines: [String] = []
     for step in plan.steps {
       lines.append(carryOut(step))

@@ -14,6 +14,11 @@ struct AnnotatedRollback {
     else { return nil }
     deployment = view.object
     deployment["metadata"]["annotations"].remove(Self.key)
+    // Setting the annotation raises the generation, and this controller removes it before it writes a status.
+    guard view.object["status"]["observedGeneration"].integer != view.generation else {
+      event = .warning("DeploymentRollbackOutdated", "Dropped a rollback request that an earlier release has ignored.")
+      return
+    }
     let rollout: Rollout = Rollout(view, sets)
     let revision: Int64 = requested != 0 ? requested : rollout.old.map { Rollout.revision($0.object) }.max() ?? 0
     guard revision != 0, let target = rollout.all.first(where: { Rollout.revision($0.object) == revision }) else {

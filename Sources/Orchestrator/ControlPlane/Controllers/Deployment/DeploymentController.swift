@@ -10,10 +10,19 @@ struct DeploymentController: Sendable {
   init(_ context: ControllerContext) {
     self.context = context
     let queue = WorkQueue<ObjectKey>()
+    let (pending, pauses): (PendingCountChanges, InheritedPauses) = (PendingCountChanges(), InheritedPauses())
     reconciler = Reconciler(name: "deployment", queue: queue, workers: 4, log: context.log) { key in
-      try await Self.reconcile(key, context, queue)
+      try await Self.reconcile(key, context, queue, pending, pauses)
     }
     context.informer(.deployments).addHandler { queue.add(ObjectKey($0.object)) }
+    context.informer(.replicaSets).addHandler { change in
+      guard case .updated(let old, let new) = change, let owner = AnyObjectView(new).controller,
+        owner.kind == "Deployment"
+      else { return }
+      let key: ObjectKey = ObjectKey(namespace: AnyObjectView(new).namespace, name: owner.name)
+      pending.add(CountChanges(from: old, to: new), for: key)
+      queue.add(key)
+    }
     context.follow(
       context.informer(.replicaSets), for: context.informer(.deployments), selector: { DeploymentView($0).selector }
     ) { queue.add($0) }
@@ -34,9 +43,11 @@ struct DeploymentController: Sendable {
   func run() async { await reconciler.run() }
 
   private static func reconcile(
-    _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>
+    _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>, _ pending: PendingCountChanges,
+    _ pauses: InheritedPauses
   ) async throws {
-    guard let object = context.informer(.deployments).get(key) else { return }
+    let changes: CountChanges = pending.take(key)
+    guard let object = context.informer(.deployments).get(key) else { return pauses.forget(key) }
     let deployment = DeploymentView(object)
     if try await claim(deployment, context) { return }  // Their change calls again.
     let sets = context.informer(.replicaSets).list(
@@ -49,14 +60,15 @@ struct DeploymentController: Sendable {
       try await context.client.update(.deployments, rollback.deployment)
       return context.events.record(object, rollback.event)
     }
+    let rollout: Rollout = Rollout(deployment, sets)
     let runningOldPods =
       deployment.isRecreate
-      && Rollout(deployment, sets).old.contains { set in
+      && rollout.old.contains { set in
         context.informer(.pods).list(index: ControllerContext.byController, set.uid)
           .contains { !PodView($0).isFinished }
       }
     let plan = DeploymentPlan.decide(
-      deployment, replicaSets: sets, runningOldPods: runningOldPods, now: .now)
+      rollout, runningOldPods: runningOldPods, changes: changes, isInheritedPause: pauses.contains(rollout), now: .now)
     if !plan.steps.isEmpty, try await !areCurrent(sets, of: deployment, context) {
       return queue.add(key, after: Expectations.patience)
     }
@@ -79,7 +91,12 @@ struct DeploymentController: Sendable {
     }
     if plan.revision != nil || status != object["status"] {
       current["status"] = status
-      try await context.client.update(.deployments, current, subresource: "status")
+      do {
+        try await context.client.update(.deployments, current, subresource: "status")
+      } catch {
+        pending.add(changes, for: key)
+        throw error
+      }
     }
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
   }

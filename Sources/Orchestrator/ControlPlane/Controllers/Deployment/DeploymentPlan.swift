@@ -12,8 +12,8 @@ import Primitives
 ///
 /// ## The design
 /// `decide` looks only at the objects as they are now and returns the next step; when its effect shows in
-/// the cache it is called again. There is no memory between two calls, so a restart in the middle changes
-/// nothing. Each step is safe by itself: it never goes below the minimum or above the maximum, counting
+/// the cache it is called again. No step builds on an earlier call, so a restart in the middle does
+/// no harm. Each step is safe by itself: it never goes below the minimum or above the maximum, counting
 /// pods that exist but aren't available as unavailable.
 ///
 /// ## Example
@@ -70,11 +70,20 @@ extension DeploymentPlan {
     _ deployment: DeploymentView, replicaSets: [ReplicaSetView], runningOldPods: Bool,
     now: Timestamp
   ) -> DeploymentPlan {
-    let rollout = Rollout(deployment, replicaSets)
+    decide(
+      Rollout(deployment, replicaSets), runningOldPods: runningOldPods, changes: CountChanges(),
+      isInheritedPause: false, now: now)
+  }
+
+  /// Decides with what the controller has seen before: see `CountChanges` and `InheritedPauses`.
+  static func decide(
+    _ rollout: Rollout, runningOldPods: Bool, changes: CountChanges, isInheritedPause: Bool, now: Timestamp
+  ) -> DeploymentPlan {
+    let deployment: DeploymentView = rollout.deployment
     var plan = DeploymentPlan(status: .null)
     if !deployment.isBeingDeleted {
       if deployment.isPaused || rollout.isScalingEvent {
-        plan.steps = rollout.scaleAll()
+        plan.steps = isInheritedPause && rollout.isPausedMidway ? [] : rollout.scaleAll()
       } else if deployment.isRecreate {
         plan.steps = rollout.recreate(runningOldPods: runningOldPods)
       } else {
@@ -85,7 +94,7 @@ extension DeploymentPlan {
     }
     plan.steps = rollout.alignStep + plan.steps
     if rollout.new != nil || plan.createdName != nil { plan.revision = rollout.revisionToSet }
-    (plan.status, plan.checkAgainAfter) = rollout.status(after: plan, now: now)
+    (plan.status, plan.checkAgainAfter) = rollout.status(after: plan, changes, now: now)
     return plan
   }
 

@@ -7,6 +7,9 @@ extension Rollout {
     all.contains { $0.replicas > 0 && $0.annotatedCount(DeploymentPlan.desiredKey) ?? replicas != replicas }
   }
 
+  /// Whether several ReplicaSets have pods during a pause, and all know the current `replicas`.
+  var isPausedMidway: Bool { deployment.isPaused && !isScalingEvent && all.count { $0.replicas > 0 } > 1 }
+
   /// The steps after a change of `replicas`, or during a pause.
   func scaleAll() -> [DeploymentPlan.Step] {
     let active: [ReplicaSetView] = all.filter { $0.replicas > 0 }

@@ -12,7 +12,9 @@ extension Rollout {
   }
 
   /// The status to write, and after how many seconds the progress deadline will have passed.
-  func status(after plan: DeploymentPlan, now: Timestamp) -> (status: Value, checkAgainAfter: Int64?) {
+  func status(
+    after plan: DeploymentPlan, _ changes: CountChanges, now: Timestamp
+  ) -> (status: Value, checkAgainAfter: Int64?) {
     let before = deployment.object["status"]
     let total = Rollout.sum(all, "replicas")
     let updated = new.map { Rollout.sum([$0], "replicas") } ?? 0
@@ -52,7 +54,7 @@ extension Rollout {
       } else if plan.createdName != nil {
         secondsLeft = deployment.progressDeadlineSeconds
       } else {
-        secondsLeft = judgeProgress(to: object["status"], retiring: retiresPods(plan), in: &conditions)
+        secondsLeft = judgeProgress(to: object["status"], changes, retiring: retiresPods(plan), in: &conditions)
       }
       let type: String = "ReplicaFailure"
       conditions.mirror(type, from: new?.condition(type) ?? all.lazy.compactMap { $0.condition(type) }.first)
@@ -101,23 +103,27 @@ extension Rollout {
   /// Gives the verdict that `kubectl rollout status` reads.
   ///
   /// - Returns: the seconds until the deadline, if one is running.
-  private func judgeProgress(to status: Value, retiring: Bool, in conditions: inout DeploymentConditions) -> Int64? {
+  private func judgeProgress(
+    to status: Value, _ changes: CountChanges, retiring: Bool, in conditions: inout DeploymentConditions
+  ) -> Int64? {
     func gain(_ field: String) -> Int64 {
       (status[field].integer ?? 0) - (deployment.object["status"][field].integer ?? 0)
     }
     let condition: Value = conditions["Progressing"]
     let wasComplete: Bool = condition["reason"] == "NewReplicaSetAvailable"
-    // Without old pods, scaling and failing pods don't reopen a finished rollout.
-    if wasComplete, status["replicas"] == status["updatedReplicas"] { return nil }
+    let oldPodsGone: Int64 = gain("updatedReplicas") - gain("replicas")
+    // Without old pods, scaling and failing pods don't reopen a finished rollout. If several old pods went at once, the
+    // first was progress while the others remained.
+    if wasComplete, status["replicas"] == status["updatedReplicas"], oldPodsGone <= 1 { return nil }
     let subject: String = new.map { "ReplicaSet \"\($0.name)\"" } ?? "Deployment \"\(deployment.name)\""
     if isComplete {
       conditions.set("Progressing", "True", "NewReplicaSetAvailable", "\(subject) has successfully progressed.")
       return nil
     }
-    let oldPodsGone: Int64 = gain("updatedReplicas") - gain("replicas")
     // `kubectl rollout status` right after an undo must not see the failure that was undone.
     let isRecovering: Bool = retiring && condition["reason"] == "ProgressDeadlineExceeded"
-    if isRecovering || max(oldPodsGone, gain("updatedReplicas"), gain("readyReplicas"), gain("availableReplicas")) > 0 {
+    let largestGain: Int64 = max(oldPodsGone, gain("updatedReplicas"), gain("readyReplicas"), gain("availableReplicas"))
+    if isRecovering || largestGain > 0 || changes.areProgress(of: self) {
       conditions.renewProgress("ReplicaSetUpdated", "\(subject) is progressing.")
       return deployment.progressDeadlineSeconds
     }
