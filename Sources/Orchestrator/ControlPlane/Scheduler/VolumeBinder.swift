@@ -18,8 +18,9 @@ final class VolumeBinder: Sendable {
   private struct State {
     /// By pod uid: the free volume picked for each claim (volume names by claim name), and the time of that decision.
     var assumed: [String: (volumes: [String: String], at: MonotonicTime)] = [:]
-    /// The claims that were annotated with a selected node for provisioning: the revision of that write, by claim uid.
-    var sent: [String: Int64] = [:]
+    /// By uid, the claims that were annotated with a selected node for provisioning: the revision of that write, and the
+    /// uid of the pod that it was for.
+    var sent: [String: (revision: Int64, pod: String)] = [:]
     var free: FreeVolumes = FreeVolumes()
   }
 
@@ -123,7 +124,9 @@ final class VolumeBinder: Sendable {
       if let volume = assumed?.volumes[name] {
         guard try await reserve(volume, for: claim) else { return .impossible }
       } else {
-        guard try await provision(claim, on: node) else { return .failed("provisioning failed for PVC \"\(name)\"") }
+        guard try await provision(claim, for: pod, on: node) else {
+          return .failed("provisioning failed for PVC \"\(name)\"")
+        }
       }
     }
     if isReady { return try await stillExist(bound) ? .ready : .impossible }
@@ -157,16 +160,20 @@ final class VolumeBinder: Sendable {
 
   /// - Returns: false if the provisioner removed the selected node from the claim, which means that it can't create a
   ///   volume there.
-  private func provision(_ claim: VolumeClaimView, on node: String) async throws -> Bool {
+  private func provision(_ claim: VolumeClaimView, for pod: PodView, on node: String) async throws -> Bool {
     if claim.selectedNode == node { return true }
-    if let sent = state.withLock({ $0.sent[claim.uid] }), Int64(claim.resourceVersion) ?? 0 >= sent {
-      state.withLock { $0.sent[claim.uid] = nil }
-      return false
+    if let sent = state.withLock({ $0.sent[claim.uid] }), Int64(claim.resourceVersion) ?? 0 >= sent.revision {
+      let isAwaited: Bool = state.withLock { state in
+        state.sent[claim.uid] = nil
+        return state.assumed[sent.pod] != nil
+      }
+      // A refusal for a pod that is gone says nothing about this pod's node.
+      if isAwaited || claim.selectedNode != nil { return false }
     }
     let written = try await client.patch(
       .volumeClaims, namespace: claim.namespace, name: claim.name, .merge,
       ["metadata": ["annotations": [VolumeClaimView.selectedNodeKey: Value(node)]]])
-    state.withLock { $0.sent[claim.uid] = Int64(AnyObjectView(written).resourceVersion) }
+    state.withLock { $0.sent[claim.uid] = Int64(AnyObjectView(written).resourceVersion).map { ($0, pod.uid) } }
     return true
   }
 }

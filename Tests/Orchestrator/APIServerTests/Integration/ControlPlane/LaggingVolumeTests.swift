@@ -71,6 +71,27 @@ struct LaggingVolumeTests {
     }
   }
 
+  @Test("reports a provisioner's refusal to the pod that waits, but not to its successor")
+  func refusedNode() async throws {
+    try await withContext { context, api in
+      let binder = VolumeBinder(client: api, timeout: .seconds(60), log: context.log)
+      let spec: Value = ["accessModes": ["ReadWriteOnce"], "resources": ["requests": ["storage": "1Gi"]]]
+      try await api.create(.volumeClaims, namespace: "default", ["metadata": ["name": "data"], "spec": spec])
+      let refusal = try Value(json: Array(#"{"metadata": {"annotations": null}}"#.utf8))
+      var answers: [VolumeBinder.Progress] = []
+      for uid: Value in ["deleted", "next", "next"] {
+        let claim = try await api.patch(.volumeClaims, namespace: "default", name: "data", .merge, refusal)
+        binder.informers.first { $0.type == .volumeClaims }?.store(claim)
+        var pod: Value = ["metadata": ["uid": uid, "namespace": "default"]]
+        pod["spec"]["volumes"] = [["name": "data", "persistentVolumeClaim": ["claimName": "data"]]]
+        binder.assume([:], for: PodView(pod))
+        answers.append(try await binder.bind(for: PodView(pod), on: "node", [:]))
+        if uid == "deleted" { binder.forget(PodView(pod)) }
+      }
+      #expect(answers == [.underWay, .underWay, .failed("provisioning failed for PVC \"data\"")])
+    }
+  }
+
   @Test("looks again after it has created or read a volume that its cache lacks")
   func recheck() async throws {
     try await withContext { context, api in
