@@ -23,6 +23,8 @@ final class WatchRun {
     var wantsPrevious: Bool = false
     /// If set, so many puts come first, and the watchers start before them.
     var pastPuts: Int?
+    /// The connections that take turns with the puts at a fixed rate.
+    var writers: Int = 1
 
     /// The key of put `number`: each put touches the next prefix.
     func key(_ number: Int) -> [UInt8] {
@@ -34,7 +36,7 @@ final class WatchRun {
   private let plan: Plan
   private let group: MultiThreadedEventLoopGroup
   private let connections: [WatchConnection]
-  private let putter: PutConnection
+  private let putters: [PutConnection]
 
   static let patience = 30.0
 
@@ -52,7 +54,10 @@ final class WatchRun {
         prefixes: stride(from: index, to: plan.watchers, by: options.connections)
           .map { Self.prefix($0 % plan.prefixes) })
     }
-    putter = PutConnection(eventLoop: loops[0], server: servers[0])
+    let values = ValueSource(kind: options.values, size: max(options.valueSize, 8), seed: options.seed)
+    putters = (0..<plan.writers).map {
+      PutConnection(eventLoop: loops[0], server: servers[$0 % servers.count], values: values)
+    }
   }
 
   static func prefix(_ number: Int) -> [UInt8] { Array("watched/\(number)/".utf8) }
@@ -66,14 +71,14 @@ final class WatchRun {
     defer { try? group.syncShutdownGracefully() }
     try wait(
       EventLoopFuture.andAllSucceed(
-        [putter.connect()] + connections.map { $0.connect() }, on: group.next()), "connections")
+        putters.map { $0.connect() } + connections.map { $0.connect() }, on: group.next()), "connections")
     if let count = plan.pastPuts {
       _ = try putsInClosedLoop(seconds: Self.patience, limit: count)
     } else {
       try watch(from: 0)
       try puts(seconds: options.warmUp)
     }
-    for connection in connections { connection.observations.reset().whenComplete { _ in } }
+    for connection in connections.prefix(options.threads) { try connection.observations.reset().wait() }
     let before = ResourceSample(processes: options.watchPid, disk: options.watchDisk)
     let start = monotonicNanoseconds()
     if let count = plan.pastPuts {
@@ -117,9 +122,10 @@ final class WatchRun {
     let giveUp = Date() + Self.patience
     while try eventCount() < expected {
       if Date() > giveUp {
+        let refusals: Int = try putters.reduce(0) { try $0 + $1.refusals().wait() }
         throw GeneratorError(
           "only \(try eventCount() - received) of \(expected - received) events arrived within \(Self.patience) s; "
-            + "\(try putter.refusals().wait()) puts were refused")
+            + "\(refusals) puts were refused")
       }
       usleep(2_000)
     }
@@ -127,21 +133,21 @@ final class WatchRun {
 
   /// Sends `count` puts at the rate asked for, whatever is answered.
   private func putsPaced(_ count: Int, rate: Double) -> Int {
-    let start = monotonicNanoseconds()
+    var pacer = Pacer(rate: rate, origin: monotonicNanoseconds(), seed: options.poisson ? options.seed : nil)
     for number in 0..<count {
-      let due = start + UInt64(Double(number) / rate * 1e9)
+      let due: UInt64 = pacer.take(now: .max) ?? 0
       let now = monotonicNanoseconds()
       if due > now { usleep(UInt32((due - now) / 1_000)) }
-      putter.put(key: plan.key(number), due: due, valueSize: options.valueSize)
+      putters[number % putters.count].put(key: plan.key(number), due: due)
     }
     return count
   }
 
   /// Sends a put for each that is answered; returns how many were answered.
   private func putsInClosedLoop(seconds: Double, limit: Int = .max) throws -> Int {
-    try putter.closedLoop(
+    try putters[0].closedLoop(
       outstanding: options.connections * options.outstanding, limit: limit,
-      until: monotonicNanoseconds() + UInt64(seconds * 1e9), valueSize: options.valueSize
+      until: monotonicNanoseconds() + UInt64(seconds * 1e9)
     ) { [plan] in plan.key($0) }.wait()
   }
 
@@ -165,7 +171,6 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
   private struct ClosedLoop {
     var end: UInt64
     var limit: Int
-    var valueSize: Int
     var key: (Int) -> [UInt8]
     var sent = 0
     var answered = 0
@@ -175,11 +180,17 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
   private var loop: ClosedLoop?
   private var refused = 0
   private lazy var putHead: HeaderTemplate = server.head("/etcdserverpb.KV/Put")
+  private let values: [[UInt8]]
+
+  init(eventLoop: any EventLoop, server: ClientChannel, values: ValueSource) {
+    self.values = values.values
+    super.init(eventLoop: eventLoop, server: server)
+  }
 
   /// Sends one put, which is not waited for.
-  func put(key: [UInt8], due: UInt64, valueSize: Int) {
+  func put(key: [UInt8], due: UInt64) {
     eventLoop.execute {
-      self.send(key: key, due: due, valueSize: valueSize)
+      self.send(key: key, due: due)
       self.handler?.flush()
     }
   }
@@ -190,7 +201,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
   /// Keeps `outstanding` puts under way until the instant `end`; answers how many there were in all, when the last is
   /// answered.
   func closedLoop(
-    outstanding: Int, limit: Int, until end: UInt64, valueSize: Int, key: @escaping @Sendable (Int) -> [UInt8]
+    outstanding: Int, limit: Int, until end: UInt64, key: @escaping @Sendable (Int) -> [UInt8]
   ) -> EventLoopFuture<Int> {
     eventLoop.flatSubmit {
       let done = self.eventLoop.makePromise(of: Int.self)
@@ -198,7 +209,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
         done.fail(ChannelError.eof)
         return done.futureResult
       }
-      self.loop = ClosedLoop(end: end, limit: limit, valueSize: valueSize, key: key, done: done)
+      self.loop = ClosedLoop(end: end, limit: limit, key: key, done: done)
       for _ in 0..<min(outstanding, limit) { self.sendNext() }
       handler.flush()
       return done.futureResult
@@ -207,7 +218,7 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
 
   private func sendNext() {
     guard let loop else { return }
-    if send(key: loop.key(loop.sent), due: monotonicNanoseconds(), valueSize: loop.valueSize) {
+    if send(key: loop.key(loop.sent), due: monotonicNanoseconds()) {
       self.loop?.sent += 1
     }
   }
@@ -233,11 +244,12 @@ final class PutConnection: StreamConnection, @unchecked Sendable {
   }
 
   @discardableResult
-  private func send(key: [UInt8], due: UInt64, valueSize: Int) -> Bool {
+  private func send(key: [UInt8], due: UInt64) -> Bool {
     guard let handler,
       let stream = handler.connection.openStream(putHead, endStream: false, tag: 0)
     else { return false }
-    var value = [UInt8](repeating: 0x2A, count: max(valueSize, 8))
+    var random = RandomSource(seed: due)
+    var value: [UInt8] = values[Int(random.below(UInt64(values.count)))]
     value.withUnsafeMutableBytes { $0.storeBytes(of: due, as: UInt64.self) }
     var message: [UInt8] = []
     key.withUnsafeBytes { key in
@@ -272,7 +284,11 @@ struct Watch: ParsableCommand {
   @Option(name: .long, help: "Put this many keys first, then watch from revision 1. Needs a new store.")
   var past: Int?
 
+  @Option(name: .long, help: "With --rate: further connections, which take turns with the puts.")
+  var writers: Int = 1
+
   func validate() throws {
+    if writers < 1 { throw ValidationError("--writers must be positive") }
     if let past, past < 1 { throw ValidationError("--past must be positive") }
     if watchers < 1 || prefixes < 1 || prefixes > watchers {
       throw ValidationError("--watchers and --prefixes must be positive, with a watcher for every prefix")
@@ -281,7 +297,8 @@ struct Watch: ParsableCommand {
 
   func run() throws {
     let run = try WatchRun(
-      options: options, plan: .init(watchers: watchers, prefixes: prefixes, wantsPrevious: prevKv, pastPuts: past))
+      options: options,
+      plan: .init(watchers: watchers, prefixes: prefixes, wantsPrevious: prevKv, pastPuts: past, writers: writers))
     try run.execute().publish(to: options.json)
   }
 }

@@ -56,6 +56,9 @@ struct RunOptions: ParsableArguments {
   @Option(name: .long, help: "Requests per second over all connections; without it, a closed loop.")
   var rate: Double?
 
+  @Flag(name: .long, help: "With --rate: random gaps between requests, in place of equal ones.")
+  var poisson: Bool = false
+
   @Option(name: .long, help: "Seconds to run, unless --total is given.")
   var duration = 10.0
 

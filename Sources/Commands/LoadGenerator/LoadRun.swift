@@ -151,13 +151,14 @@ final class LoadRun {
         connection: index, connections: count, seed: options.seed, base: base)
       // Requests of different connections are due at different instants.
       let interval = rate.map { 1e9 / $0 } ?? 0
-      let origin = start + UInt64(interval * Double(index))
+      let origin = options.poisson ? start : start + UInt64(interval * Double(index))
+      let seed: UInt64? = options.poisson ? options.seed << 32 + UInt64(index) : nil
       let share = limit == .max ? .max : Self.share(of: limit, index: index, count: count)
       return connection.run { promise in
         let workload = Workload(workload)
         return LoadConnection.Phase(
           workload: workload,
-          pacer: Pacer(rate: rate.map { $0 / Double(count) }, origin: origin), end: end,
+          pacer: Pacer(rate: rate.map { $0 / Double(count) }, origin: origin, seed: seed), end: end,
           limit: min(share, workload.naturalEnd ?? .max), done: promise)
       }
     }

@@ -28,17 +28,11 @@ package struct ResourceSample: Sendable {
     time = Double(monotonicNanoseconds()) / 1e9
   }
 
-  /// Fields 14 and 15 of `/proc/PID/stat`, in clock ticks. Source: proc(5).
+  /// Reads the process's CPU clock, because the ticks of `/proc/PID/stat` are too coarse for a light load.
   private static func cpuSeconds(of process: Int32) -> Double {
-    guard let text = try? String(contentsOfFile: "/proc/\(process)/stat", encoding: .utf8),
-      // The second field, the name, may hold spaces; it ends with the last parenthesis.
-      let end = text.lastIndex(of: ")")
-    else { return 0 }
-    let fields = text[end...].split(separator: " ")
-    guard fields.count > 13, let user = Double(fields[12]), let system = Double(fields[13]) else {
-      return 0
-    }
-    return (user + system) / Double(sysconf(Int32(_SC_CLK_TCK)))
+    var (clock, time) = (clockid_t(), timespec())
+    guard clock_getcpuclockid(process, &clock) == 0, clock_gettime(clock, &time) == 0 else { return 0 }
+    return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
   }
 
   private static func residentBytes(of process: Int32) -> Int {

@@ -85,6 +85,15 @@ struct PacerTests {
     #expect(pacer.nextDue == 8_000_000)
     #expect(pacer.dueBefore(10_000_000) == 2)
   }
+
+  @Test func `random gaps keep the rate, and a tenth of them are under a tenth of the mean`() {
+    var pacer = Pacer(rate: 1000, origin: 0, seed: 1)
+    var instants: [UInt64] = []
+    while let due = pacer.take(now: 10_000_000_000) { instants.append(due) }
+    let short: Int = zip(instants, instants.dropFirst()).count { $1 - $0 < 100_000 }
+    #expect((9_600...10_400).contains(instants.count))
+    #expect((830...1_070).contains(short))
+  }
 }
 
 @Suite("Connections")
