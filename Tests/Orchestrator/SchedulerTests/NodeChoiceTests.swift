@@ -46,6 +46,7 @@ import Testing
     // A reserved volume that doesn't fit leaves the claim to a free one, which every node reaches.
     let needs: [(String, Value)] = [
       ("volumeMode", "Block"), ("volumeAttributesClassName", "fast"), ("resources", ["requests": ["storage": "1Gi"]]),
+      ("accessModes", ["ReadWriteMany"]),
     ]
     for (field, value) in needs {
       var demanding: Value = claim

@@ -88,21 +88,10 @@ public enum ClaimPlan: Sendable, Equatable {
       : .wait(.warning("FailedBinding", "volume \"\(volume.name)\" already bound to a different claim."))
   }
 
-  /// Why a claim can't have a volume, in Kubernetes' words. Quotas go by the claim's class, so the classes may differ
-  /// only if an administrator has reserved the volume.
+  /// Why a claim can't have a volume.
   static func mismatch(_ volume: VolumeView, for claim: VolumeClaimView) -> String? {
-    if volume.isBeingDeleted { return "the volume is marked for deletion \"\(volume.name)\"" }
-    let otherMode = hasMode(volume, of: claim) ? nil : "incompatible volumeMode"
-    // An operator has recreated the volume that it had.
-    if claim.object["status"]["phase"] == "Lost", claim.wasBound { return otherMode }
-    if volume.capacity < claim.size { return "requested PV is too small" }
-    let (own, wanted) = (volume.object["spec"], claim.object["spec"])
-    if volume.claim.isNull, volume.className != claim.className { return "storageClassName does not match" }
-    if (own["volumeAttributesClassName"].string ?? "") != (wanted["volumeAttributesClassName"].string ?? "") {
-      return "volumeAttributesClassName does not match"
-    }
-    let hasAccess = Set(own["accessModes"].strings).isSuperset(of: wanted["accessModes"].strings)
-    return otherMode ?? (hasAccess ? nil : "incompatible accessMode")
+    let isRecreated: Bool = claim.object["status"]["phase"] == "Lost" && claim.wasBound
+    return volume.mismatch(for: claim, isRecreated: isRecreated)
   }
 
   /// Whether a deleted claim has to wait for a pod. A pod that has finished counts until it is gone.
@@ -121,11 +110,6 @@ public enum ClaimPlan: Sendable, Equatable {
     return volume?.isLocalDirectory == true
       ? .warning("VolumeResizeFailed", "local volumes can't be expanded: their size is not enforced")
       : .normal("ExternalExpanding", "waiting for an external controller to expand this PVC")
-  }
-
-  /// A block device that is taken for a file system would be formatted.
-  private static func hasMode(_ volume: VolumeView, of claim: VolumeClaimView) -> Bool {
-    (volume.object["spec"]["volumeMode"] == "Block") == (claim.object["spec"]["volumeMode"] == "Block")
   }
 
   /// The class for a waiting claim that was made while there was no default one: the newest default.
