@@ -58,6 +58,12 @@ public final class ComponentMetrics: Sendable {
     state.withLock { $0.followed[family, default: [:]][labels] = read }
   }
 
+  /// Removes a series that was set or followed.
+  package func forget(_ family: Family, _ labels: [(String, String)] = []) {
+    let labels: String = Self.labels(labels)
+    state.withLock { $0.followed[family]?[labels] = nil }
+  }
+
   /// As `follow`, for a histogram.
   public func followHistogram(
     _ family: Family, _ labels: [(String, String)] = [], _ read: @escaping @Sendable () -> MetricHistogram

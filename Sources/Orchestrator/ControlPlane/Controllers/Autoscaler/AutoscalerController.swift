@@ -1,3 +1,4 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Primitives
@@ -9,24 +10,27 @@ struct AutoscalerController: Sendable {
   /// Every status write of the target conflicts with a write of its scale.
   private static let scaleAttempts: Int = 5
   private let reconciler: Reconciler<ObjectKey>
+  private let memory: Memory = Memory()
 
   /// What was recommended and done lately. It is lost with the process: then the next recommendation stands alone, as in
   /// Kubernetes.
   private final class Memory: Sendable {
     private let paces = Mutex<[ObjectKey: ScalingPace]>([:])
     let selectors: Mutex<AutoscalerSelectors> = Mutex(AutoscalerSelectors())
+    let metrics: AutoscalerMetrics = AutoscalerMetrics()
     func with<Result: Sendable>(_ key: ObjectKey, _ body: (inout ScalingPace) -> Result) -> Result {
       paces.withLock { body(&$0[key, default: ScalingPace()]) }
     }
     func forget(_ key: ObjectKey) {
       _ = paces.withLock { $0.removeValue(forKey: key) }
       selectors.withLock { $0.forget(key) }
+      metrics.forget(key)
     }
   }
 
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
-    let memory = Memory()
+    let memory: Memory = memory
     reconciler = Reconciler(name: "horizontalpodautoscaler", queue: queue, workers: 5, log: context.log) { key in
       guard let autoscaler = context.informer(.autoscalers).get(key) else { return memory.forget(key) }
       defer { queue.add(key, after: Self.period) }
@@ -39,11 +43,15 @@ struct AutoscalerController: Sendable {
     }
   }
 
-  func run() async { await reconciler.run() }
+  func run() async {
+    await reconciler.run()
+    memory.metrics.forgetAll()
+  }
 
   private static func reconcile(
     _ key: ObjectKey, _ autoscaler: Value, _ context: ControllerContext, _ memory: Memory
   ) async throws {
+    let start: MonotonicTime = .now
     let plan: AutoscalerPlan
     do {
       plan = try await scaleTarget(of: autoscaler, key, context, memory)
@@ -52,10 +60,13 @@ struct AutoscalerController: Sendable {
     }
     try Task.checkCancellation()
     for event in plan.events { context.events.record(autoscaler, event) }
+    var isStatusWritten: Bool = true
+    defer { memory.metrics.notePass(plan, isStatusWritten: isStatusWritten, duration: .now - start) }
     if plan.autoscaler["status"] == autoscaler["status"] { return }
     do {
       try await context.client.update(.autoscalers, plan.autoscaler, subresource: "status")
     } catch {
+      isStatusWritten = false
       // The retry waits for the next period, since each pass may double the replicas.
       context.events.record(autoscaler, .warning, reason: "FailedUpdateStatus", message: "\(error)")
     }
@@ -78,6 +89,7 @@ struct AutoscalerController: Sendable {
     var selection: (pods: [PodView], problem: AutoscalerSelectors.Problem?) = ([], nil)
     var answers: [Int: AdapterMetric.Answer] = [:]
     var usage: Result<[String: Value], AutoscalerFailure> = .success([:])
+    let start: MonotonicTime = .now
     // Outside the range, no metric has a say.
     if AutoscalerPlan.range(of: autoscaler).contains(current) {
       selection = memory.selectors.withLock { selectors in
@@ -94,6 +106,7 @@ struct AutoscalerController: Sendable {
         autoscaler, scale: scale, pods: selection.pods, problem: selection.problem, metrics: usage, answers: answers,
         pace: &$0, now: .now)
     }
+    memory.metrics.noteProposals(of: plan, duration: .now - start)
     guard let replicas = plan.replicas else { return plan }
     do {
       try await write(replicas, to: scale, of: target, context)
@@ -106,7 +119,7 @@ struct AutoscalerController: Sendable {
   }
 
   /// Retries a conflict, unless somebody else has scaled the target since the decision.
-  private static func write(_ replicas: Int64, to judged: Value, of target: ResourceType, _ context: ControllerContext)
+  static func write(_ replicas: Int64, to judged: Value, of target: ResourceType, _ context: ControllerContext)
     async throws
   {
     let key: ObjectKey = ObjectKey(judged)

@@ -6,11 +6,20 @@ import Primitives
 /// Of several metrics the one that wants most pods counts; one that can't be read keeps the number from falling.
 /// Source: Kubernetes, "Horizontal Pod Autoscaling".
 struct AutoscalerPlan: Equatable {
+  /// The size that one metric asks for; nil if the metric can't be read.
+  struct Proposal: Equatable {
+    let type: String
+    let replicas: Int64?
+  }
+
   /// The new number of pods; nil to leave it as it is. ``finishRescale(failure:)`` reports the write's outcome.
   var replicas: Int64?
   /// The autoscaler with its new status.
   var autoscaler: Value
   var events: [PlanEvent] = []
+  private(set) var proposals: [Proposal] = []
+  /// The chosen size, once the target has it.
+  private(set) var reached: Int64?
 
   /// Why `replicas` changes, for the event.
   private var cause: String = ""
@@ -62,6 +71,7 @@ struct AutoscalerPlan: Equatable {
     }
     if desired == current {
       plan.autoscaler["status"]["desiredReplicas"] = Value(desired)
+      plan.reached = desired
     } else {
       plan.replicas = desired
     }
@@ -85,6 +95,7 @@ struct AutoscalerPlan: Equatable {
       return warn("FailedRescale", "\(message); error: \(failure)")
     }
     autoscaler["status"]["desiredReplicas"] = Value(replicas)
+    reached = replicas
     autoscaler["status"]["lastScaleTime"] = Value(now)
     set(
       "AbleToScale", true, "SucceededRescale", "the HPA controller was able to update the target scale to \(replicas)")
@@ -149,9 +160,11 @@ struct AutoscalerPlan: Equatable {
             try Self.read(metric, type, current, pods, tolerance, now, metrics)
           }
         values.append(value)
+        proposals.append(Proposal(type: type, replicas: replicas))
         if best.map({ replicas > $0.replicas }) ?? true { best = (replicas, name) }
       } catch {
         failures.append(("FailedGet\(type)Metric", error.message, Self.failureContext(of: metric)))
+        proposals.append(Proposal(type: type, replicas: nil))
         // Readers pair the entries with `spec.metrics` by position.
         values.append(["type": ""])
       }
