@@ -29,7 +29,7 @@ struct MutatingPolicyTests {
     let selector: Value = ["matchLabels": ["case": Value(String(name.prefix { $0 != "." }))]]
     var (spec, place) = (policy, binding)
     spec["mutations"] = mutations
-    spec["matchConstraints"] = ["resourceRules": [rule], "objectSelector": selector]
+    spec.setDefault("matchConstraints", to: ["resourceRules": [rule], "objectSelector": selector])
     spec.setDefault("reinvocationPolicy", to: "Never")
     place["policyName"] = Value(name)
     try await client.create(.mutatingPolicies, ["metadata": ["name": Value(name)], "spec": spec])
@@ -58,6 +58,7 @@ struct MutatingPolicyTests {
       try await parametersAndConditions(client)
       try await failures(client)
       try await secondRound(client)
+      try await connections(client)
       await invalidPolicies(client)
     } catch { Issue.record(error) }
     await server.stop()
@@ -96,6 +97,26 @@ struct MutatingPolicyTests {
     #expect(pod["spec"]["containers"].elements.map { $0["name"] } == ["main", "side"])
     #expect(pod["metadata"]["labels"] == ["case": "side", "a.b/pull": "Always"])
     try await client.delete(.pods, namespace: "default", name: "side")
+  }
+
+  /// The texts for a wrong type and a wrong kind are Martlet's own.
+  private func connections(_ client: APIClient) async throws {
+    let cases: [(name: String, mutation: Value, status: Int, text: String)] = [
+      ("redirected", Self.patch("op: 'add', path: '/container', value: 'audit'"), 400, "container audit"),
+      ("unknown", Self.patch("op: 'add', path: '/x', value: 1"), 500, "strict decoding error"),
+      ("mistyped", Self.patch("op: 'add', path: '/command', value: 'x'"), 500, "of type []string"),
+      ("kind", Self.patch("op: 'add', path: '/kind', value: 'Pod'"), 500, "no PodExecOptions"),
+      ("applied", Self.configuration("Object{container: 'x'}"), 403, "no corresponding type for /v1, Kind=PodExec"),
+    ]
+    try await client.create(.pods, namespace: "default", LaggingControllerTests().pod(["name": "shell"], node: "n"))
+    let rule: Value = ["operations": ["*"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods/exec"]]
+    for (name, mutation, status, text) in cases {
+      var policy: Value = ["matchConstraints": ["resourceRules": [rule]]]
+      policy["matchConditions"] = [["name": "case", "expression": Value("object.command == ['\(name)']")]]
+      try await make("exec.\(name)", [mutation], client, policy: policy)
+      let answer = try await client.text("/api/v1/namespaces/default/pods/shell/exec?stdout=1&command=\(name)")
+      #expect(answer.status == status && answer.text.contains(text), "\(answer)")
+    }
   }
 
   private func parametersAndConditions(_ client: APIClient) async throws {

@@ -16,7 +16,8 @@ import Logging
 /// invocations is fixed before the first one runs; `matchConditions` see the changes so far. The second round runs only
 /// the invocations that ran in the first and whose policy has `reinvocationPolicy: IfNeeded`.
 ///
-/// Deletions and connections have nothing to change. Source: Kubernetes, "Mutating Admission Policy".
+/// A deletion has nothing to change. A connection has its options, which only a JSON Patch can change.
+/// Source: Kubernetes, "Mutating Admission Policy".
 final class MutatingPolicies: Sendable {
   /// A policy under one binding, with one of its parameters.
   struct Invocation: Sendable {
@@ -57,7 +58,7 @@ final class MutatingPolicies: Sendable {
   func mutate(_ resource: ResourceDefinition, _ request: () -> AdmissionRequest) async throws(StatusError) -> Round? {
     guard !resource.isExemptFromPolicies, let bound = try await bound.settled(), !bound.isEmpty else { return nil }
     let request = request()
-    guard request.operation == .create || request.operation == .update else { return nil }
+    guard request.operation != .delete else { return nil }
     var denials: [Denial] = []
     let invocations = try await invocations(of: bound, request, &denials)
     return try await run(invocations, request, denials)
@@ -151,7 +152,8 @@ final class MutatingPolicies: Sendable {
       let facts = await facts(shown) { _ = try? policy.change(by: mutation, $0) }
       let changed: Value
       do throws(MutatingPolicy.Failure) {
-        changed = try Self.apply(policy.change(by: mutation, facts), to: facts.object, shown.form(in: version))
+        let form: ResourceDefinition? = shown.operation == .connect ? nil : shown.form(in: version)
+        changed = try Self.apply(policy.change(by: mutation, facts), to: facts.object, form)
       } catch {
         problems.append(error.message)
         continue
@@ -166,8 +168,9 @@ final class MutatingPolicies: Sendable {
     return problems
   }
 
+  /// - Parameter form: nil for an object without a schema.
   private static func apply(
-    _ change: MutatingPolicy.Change, to object: Value, _ form: ResourceDefinition
+    _ change: MutatingPolicy.Change, to object: Value, _ form: ResourceDefinition?
   ) throws(MutatingPolicy.Failure) -> Value {
     switch change {
     case .patch(let patch):
@@ -177,6 +180,11 @@ final class MutatingPolicies: Sendable {
         throw .init("JSON Patch: \(error.message)")
       }
     case .configuration(var partial):
+      guard let form else {
+        throw .init(
+          "error applying patch: failed to convert patch object to typed object: no corresponding type for "
+            + "/v1, Kind=\(object["kind"].string ?? "")")
+      }
       for name in ["apiVersion", "kind"] { partial[name] = object[name] }
       do throws(StructuredMerge.Refusal) { return try StructuredMerge.merge(partial, into: object, of: form) } catch {
         switch error {

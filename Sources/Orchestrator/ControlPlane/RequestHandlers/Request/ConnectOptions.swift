@@ -5,6 +5,44 @@ import KubeSchema
 
 /// The options of exec, attach, port-forward and proxy as an object, such as `PodExecOptions`.
 enum ConnectOptions {
+  /// The fields of each subresource's options, with their Go types. Kubernetes publishes no schema for them.
+  private static func fields(of subresource: String) -> [String: String] {
+    if subresource == "proxy" { return ["path": "string"] }
+    if subresource == "portforward" { return ["ports": "[]int32"] }
+    var fields: [String: String] = ["container": "string"]
+    for name in ["stdin", "stdout", "stderr", "tty"] { fields[name] = "bool" }
+    if subresource == "exec" { fields["command"] = "[]string" }
+    return fields
+  }
+
+  /// Checks what a webhook or a policy made of the options, so that validation sees what the handler acts on.
+  ///
+  /// - Parameter isStrict: unknown fields are an error, and not dropped.
+  /// - Throws: 500 for another kind, or a field of the wrong type.
+  static func decode(_ changed: Value, from old: Value, of subresource: String, isStrict: Bool) throws(StatusError)
+    -> Value
+  {
+    let (kind, fields): (String, [String: String]) = (old["kind"].string ?? "", fields(of: subresource))
+    guard changed["kind"] == old["kind"] else { throw .internalError("the mutated object is no \(kind)") }
+    var options: Value = ["kind": old["kind"], "apiVersion": old["apiVersion"]]
+    for member in changed.members where !options.has(member.key) && !member.value.isNull {
+      guard let type: String = fields[member.key] else {
+        if isStrict { throw .internalError(StatusError.strictMessage(unknown: [member.key], duplicates: [])) }
+        continue
+      }
+      switch (type, member.value) {
+      case ("string", .string), ("bool", .bool): break
+      case ("[]string", .array(let list)) where list.allSatisfy({ $0.string != nil }): break
+      case ("[]int32", .array(let list)) where list.allSatisfy({ $0.integer.flatMap(Int32.init(exactly:)) != nil }):
+        break
+      default: throw .internalError("the mutated \(kind).\(member.key) is not of type \(type)")
+      }
+      // As after `parse`, an empty value is absent.
+      if ![false, "", []].contains(member.value) { options[member.key] = member.value }
+    }
+    return options
+  }
+
   /// - Throws: 400 for a dry run, which a connection can't honour, and for an invalid port.
   static func parse(_ call: ResourceCall) throws(StatusError) -> Value {
     let (target, kind) = (call.request.target, call.resource.subresource(call.info.subresource)?.kind)

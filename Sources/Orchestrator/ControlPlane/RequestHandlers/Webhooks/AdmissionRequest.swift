@@ -75,10 +75,7 @@ struct AdmissionRequest: Sendable {
     } catch {
       throw .internalError(error.message)
     }
-    guard operation == .connect else { return try replaceObject(by: changed, in: version) }
-    // The options of a connection have neither a schema nor defaults.
-    defer { object = changed }
-    return changed != object
+    return try replaceObject(by: changed, in: version)
   }
 
   /// Takes what a webhook or a policy made of the object: drops what the kind doesn't know, and fills in defaults.
@@ -89,6 +86,11 @@ struct AdmissionRequest: Sendable {
   mutating func replaceObject(
     by changed: Value, in version: ResourceDefinition, isStrict: Bool = false
   ) throws(StatusError) -> Bool {
+    if operation == .connect {
+      let options: Value = try ConnectOptions.decode(changed, from: object, of: subresource, isStrict: isStrict)
+      defer { object = options }
+      return options != object
+    }
     let form = form(in: version)
     var decoded: Schema.Decoded
     do throws(StatusError) { decoded = try form.decode(changed) { .badRequest($0.message) } } catch {
