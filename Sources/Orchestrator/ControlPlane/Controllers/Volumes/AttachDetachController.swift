@@ -14,13 +14,17 @@ final class AttachDetachController: Sendable {
     var idleSince: [String: MonotonicTime] = [:]
     /// The attachments whose delete request was sent but not answered: their UIDs, by name.
     var deleting: [String: String] = [:]
+    /// The pods that needed the volume at the last pass.
+    var users: [(key: ObjectKey, uid: String, volume: String)] = []
 
-    var isEmpty: Bool { requested.isEmpty && idleSince.isEmpty && deleting.isEmpty }
+    var isEmpty: Bool { requested.isEmpty && idleSince.isEmpty && deleting.isEmpty && users.isEmpty }
   }
 
   /// An index of PersistentVolumes by `CSIVolumeID`, of nodes by the `CSIVolumeID`s attached to them, and of
   /// VolumeAttachments by PersistentVolume name.
   private static let byVolume: String = "volume"
+  /// How often a pod that has lost its claim is looked at. Its changes no longer lead to the volume.
+  private static let claimlessInterval: Duration = .seconds(5)
   private let context: ControllerContext
   private let events: EventRecorder
   private let queue: WorkQueue<CSIVolumeID> = WorkQueue(firstRetry: .milliseconds(20), lastRetry: .seconds(10))
@@ -113,13 +117,12 @@ final class AttachDetachController: Sendable {
     of id: CSIVolumeID, _ volumes: [VolumeView], including more: Set<String>
   ) -> [String: AttachmentPlan.Placement] {
     let (nodes, attachments) = (context.informer(.nodes), context.informer(.volumeAttachments))
-    let isRequired = context.informer(.csiDrivers).get(name: id.driver)?["spec"]["attachRequired"].bool ?? true
     var places: [String: AttachmentPlan.Placement] = [:]
     var names = more.union(nodes.unordered(index: Self.byVolume, id.description).map { NodeView($0).name })
     for volume in volumes {
       let known = attachments.unordered(index: Self.byVolume, volume.name)
       names.formUnion(known.compactMap { $0["spec"]["nodeName"].string })
-      for pod in isRequired ? users(of: volume) : [] {
+      for pod in needsAttaching(id) ? users(of: volume) : [] {
         places[pod.nodeName, default: .init()].users.append((pod, volume.name))
       }
     }
@@ -140,9 +143,29 @@ final class AttachDetachController: Sendable {
     }
   }
 
+  private func needsAttaching(_ id: CSIVolumeID) -> Bool {
+    context.informer(.csiDrivers).get(name: id.driver)?["spec"]["attachRequired"].bool ?? true
+  }
+
+  /// A pod keeps its attachment if its claim is lost, or removed by force. Otherwise the volume would count as idle, and
+  /// a short outage of the node would detach it under that pod.
+  private func keepUsers(
+    of id: CSIVolumeID, in places: inout [String: AttachmentPlan.Placement], _ memory: inout Memory
+  ) {
+    let found: Set<String> = Set(places.values.flatMap { $0.users.map(\.pod.uid) })
+    for (key, uid, volume) in memory.users where !found.contains(uid) && needsAttaching(id) {
+      guard let pod = context.informer(.pods).get(key).map(PodView.init), pod.uid == uid,
+        AttachmentPlan.needsVolumes(pod), places[pod.nodeName]?.attachment?.isBeingDeleted == false
+      else { continue }
+      places[pod.nodeName]?.users.append((pod, volume))
+      queue.add(id, after: Self.claimlessInterval)
+    }
+    memory.users = places.values.flatMap { $0.users.map { (ObjectKey($0.pod.object), $0.pod.uid, $0.volume) } }
+  }
+
   // MARK: Acting
 
-  private func reconcile(_ id: CSIVolumeID) async throws {
+  func reconcile(_ id: CSIVolumeID) async throws {
     var memory = memories.withLock { $0[id] } ?? Memory()
     defer { memories.withLock { $0[id] = memory.isEmpty ? nil : memory } }
     // Finish pending deletions even if a pod needs the volume again. The original request may still arrive, and would
@@ -155,6 +178,7 @@ final class AttachDetachController: Sendable {
       if current == nil || current?.uid == places[node]?.attachment?.uid { memory.requested.remove(node) }
       places[node]?.attachment = current
     }
+    keepUsers(of: id, in: &places, &memory)
     for (node, place) in places {
       let isIdle = place.users.isEmpty && (place.attachment != nil || place.node?.hasAttached(id) == true)
       memory.idleSince[node] = isIdle ? memory.idleSince[node] ?? .now : nil
