@@ -219,6 +219,11 @@ struct MirroringTests {
     let sizes: [Int] = plan.create.map { $0["endpoints"].elements.count }
     #expect(sizes == [1_000])
     #expect(plan.omission?.hasSuffix(" 2 addresses were skipped") == true)
+    // The limit applies before subsets of the same ports are merged.
+    let halves: [Value] = [addresses[..<501], addresses[501...]].map { ["addresses": .array(Array($0))] }
+    let merged: EndpointSlices = EndpointSliceMirroringController.decide(
+      ServiceView([:]), endpoints: ["subsets": .array(halves)], slices: [])
+    #expect(merged.create.map { $0["endpoints"].elements.count } == [1_000, 2])
   }
 
   @Test("What somebody noted on Endpoints stands on their slices, too")

@@ -58,7 +58,7 @@ struct PodGarbageController: Sendable {
   }
 
   /// Says that a pod has ended, and if its node is gone, that this is why.
-  private func fail(_ pod: PodView, isLost: Bool) async throws {
+  func fail(_ pod: PodView, isLost: Bool) async throws {
     var status: Value = ["phase": "Failed", "observedGeneration": pod.object["metadata"]["generation"]]
     if isLost {
       status["conditions"] = [.disruptionTarget(reason: "DeletionByPodGC", message: "PodGC: node no longer exists")]

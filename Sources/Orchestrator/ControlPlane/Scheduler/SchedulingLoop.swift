@@ -145,7 +145,7 @@ final class SchedulingLoop: Sendable {
 
   // MARK: Following the cluster
 
-  private func queueWaitingPods() {
+  func queueWaitingPods() {
     state.withLock { $0.isStarted = true }
     let waiting: [(Timestamp, ObjectKey)] = pods.unordered().map(PodView.init).filter(\.nodeName.isEmpty).map {
       ($0.creationTime ?? .now, ObjectKey($0.object))
