@@ -41,6 +41,8 @@ struct HighWaterMark: Equatable, Sendable {
   var lastIndex: LogIndex
   /// See ``RecoveredLog/doubtTerm``.
   var doubtTerm: Term?
+  /// See ``RecoveredLog/isTorn``.
+  var isTorn: Bool = false
   /// Whether the member has stopped in order, so that it acknowledged nothing beyond the mark.
   var isClosed: Bool = false
 
@@ -61,7 +63,7 @@ struct HighWaterMark: Equatable, Sendable {
     }
     put(Self.magic, 0)
     put(Self.version, 8)
-    put(UInt32(isClosed ? 1 : 0), 12)
+    put(UInt32(isClosed ? 1 : 0) | UInt32(isTorn ? 2 : 0), 12)
     put(identity.clusterID, 16)
     put(identity.memberID.rawValue, 24)
     put(generation, 32)
@@ -82,7 +84,7 @@ struct HighWaterMark: Equatable, Sendable {
     return HighWaterMark(
       identity: LogIdentity(clusterID: get(16), memberID: NodeID(get(24))), generation: get(32), offset: get(40),
       lastIndex: LogIndex(get(48)), doubtTerm: get(56, UInt64.self) == 0 ? nil : Term(get(56)),
-      isClosed: get(12, UInt32.self) & 1 != 0)
+      isTorn: get(12, UInt32.self) & 2 != 0, isClosed: get(12, UInt32.self) & 1 != 0)
   }
 
   /// Blocks, as does `write`.

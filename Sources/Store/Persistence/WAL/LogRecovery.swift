@@ -43,6 +43,8 @@ struct LogRecovery {
   var highWaterMark: HighWaterMark.Reading = .missing
   /// The bytes behind the last batch, without final zeros; nil if the log ends there for certain.
   var cutBytes: [UInt8]?
+  /// Whether one interrupted write explains `cutBytes`.
+  private var cutLooksTorn: Bool = false
   /// The reads that failed, of which recovery has taken the bytes for zeros.
   var badSectors: [PersistenceError] = []
 
@@ -304,6 +306,9 @@ struct LogRecovery {
     }
     let hasTrailer: Bool = Trailer.ends(bytes, at: offset, generation: segment.generation, chain: chain)
     cutBytes = hasTrailer ? nil : cut(UnsafeRawBufferPointer(rebasing: bytes[offset...]))
+    guard cutBytes != nil, let mark = highWaterMark.mark else { return }
+    cutLooksTorn =
+      BrokenTail(segment: bytes, generation: segment.generation, offset: offset, chain: chain, mark: mark).looksTorn
   }
 
   /// What is worth keeping of the bytes behind the last batch; nil if nothing suggests that they were a batch.
@@ -335,6 +340,15 @@ struct LogRecovery {
     guard let term = isNew ? hardState.term : highWaterMark.mark?.doubtTerm else { return nil }
     // The leader of a later term has sent everything that was committed before.
     return term > .zero && term >= last.term ? term : nil
+  }
+
+  /// See ``RecoveredLog/isTorn``.
+  private var isTorn: Bool {
+    guard doubtTerm != nil, let mark = highWaterMark.mark else { return false }
+    // A torn write doesn't make up for earlier damage that is still unsettled.
+    if let earlier = mark.doubtTerm, earlier >= last.term, !mark.isTorn { return false }
+    guard cutBytes != nil, !mark.isClosed else { return mark.isTorn }
+    return cutLooksTorn && !badSectors.contains { $0.path == segments.last?.path }
   }
 
   private mutating func apply(
@@ -411,7 +425,7 @@ struct LogRecovery {
     return RecoveredLog(
       identity: identity, isNew: false, hardState: hardState, entries: entries,
       olderTerms: termRuns(from: firstIndex, through: snapshotIndex), firstIndex: firstIndex,
-      lastIndex: last.index, lastTerm: last.term, doubtTerm: doubtTerm,
+      lastIndex: last.index, lastTerm: last.term, doubtTerm: doubtTerm, isTorn: isTorn,
       lastBatch: tail.map { RecoveredLog.LastBatch(path: $0.path, offset: $0.offset) })
   }
 

@@ -22,6 +22,7 @@ extension WriteAheadLog {
     /// Whether the file is out of date in more than its position, so that the next append must sync it.
     var isStale: Bool = true
     var doubtTerm: Term?
+    var isTorn: Bool = false
 
     init(in directory: String) { path = WriteAheadLog.highWaterMarkPath(in: directory) }
   }
@@ -33,16 +34,19 @@ extension WriteAheadLog {
 
   public var highWaterMarkPath: String { markFile.path }
 
+  /// The paths of the copies of dropped tails, as a shell pattern.
+  public var droppedTailsPattern: String { "\(directory)/\(Self.droppedTailPrefix)*" }
+
   /// Whether an idle member should append an empty batch, which brings the high-water mark up to date.
   public var hasStaleMark: Bool { markFile.isStale && markFile.exists }
 
   /// Records with the next append that the member again has everything that its doubtful tail may have held.
-  public mutating func endDoubt() { (markFile.doubtTerm, markFile.isStale) = (nil, true) }
+  public mutating func endDoubt() { (markFile.doubtTerm, markFile.isTorn, markFile.isStale) = (nil, false, true) }
 
   var currentMark: HighWaterMark {
     HighWaterMark(
       identity: identity, generation: segments[segments.count - 1].generation, offset: writeOffset,
-      lastIndex: lastIndex, doubtTerm: markFile.doubtTerm)
+      lastIndex: lastIndex, doubtTerm: markFile.doubtTerm, isTorn: markFile.isTorn)
   }
 
   /// Adds the write of the mark to the job of the batch that was just placed. The mark's bytes go to `place` in

@@ -228,7 +228,7 @@ extension WriteAheadLog {
         path: path, offset: log.writeOffset, copy: log.keep(droppedTail: bytes, on: fileSystem))
     }
     try recovery.rewriteTail(fileSystem)
-    log.markFile.doubtTerm = recovered.doubtTerm
+    (log.markFile.doubtTerm, log.markFile.isTorn) = (recovered.doubtTerm, recovered.isTorn)
     try log.openMark(isCreated: recovery.highWaterMark.mark == nil, on: fileSystem)
 
     if isOvertaken {

@@ -237,6 +237,8 @@ public struct RecoveredLog: Sendable {
   /// Set if the log may have lost acknowledged entries at its end, at this start or an earlier one. They came from the
   /// leader of this term. Terms, votes and changes of the membership are never in doubt.
   public var doubtTerm: Term?
+  /// Whether the log is in doubt only because of tails that looked exactly like torn writes.
+  public var isTorn: Bool = false
   /// What this start has cut off.
   public var droppedTail: DroppedTail?
   /// Damage that cost no data. The log replaces these files.
