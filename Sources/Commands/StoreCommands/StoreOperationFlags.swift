@@ -46,6 +46,9 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "Replace damaged files without an operator, from the member's own state or from its peers.")
   var autoRepair: Bool = true
 
+  @Option(help: "How long a member whose last write a crash has torn waits for absent voters (0: until they return).")
+  var tornWriteTimeout: String = "20s"
+
   @Option(help: "Least pause between two background checks of the WAL and the newest snapshot (0: never check).")
   var scrubInterval: String = "1m"
 
@@ -126,6 +129,8 @@ extension StoreOperation {
     let check = try duration("corrupt-check-time", flags.corruptCheckTime, atLeast: .zero)
     replica.stateCheckInterval = check == .zero ? nil : max(check, .milliseconds(100))
     replica.repairsItself = flags.autoRepair
+    let tornWrite: Duration = try duration("torn-write-timeout", flags.tornWriteTimeout, atLeast: .zero)
+    replica.tornWriteTimeout = tornWrite == .zero ? nil : tornWrite
     let scrub: Duration = try duration("scrub-interval", flags.scrubInterval, atLeast: .zero)
     replica.scrubInterval = scrub == .zero ? nil : scrub
     servesGateway = flags.enableGrpcGateway

@@ -64,6 +64,16 @@ public struct SnapshotMetadata: Sendable, Equatable {
     index: .zero, term: .zero, membership: Membership())
 }
 
+/// The term and index of a log's last entry. The greater of two is the more up-to-date.
+public struct LogEnd: Comparable, Sendable {
+  public var term: Term
+  public var index: LogIndex
+
+  public init(term: Term, index: LogIndex) { (self.term, self.index) = (term, index) }
+
+  public static func < (left: LogEnd, right: LogEnd) -> Bool { (left.term, left.index) < (right.term, right.index) }
+}
+
 /// From `first` on, until the next run, entries have this term.
 public struct TermRun: Sendable, Equatable {
   public var first: LogIndex
@@ -97,6 +107,8 @@ public struct StartState: Sendable {
   public var repairTerm: Term?
   /// See ``RaftCore/doubtTerm``.
   public var doubtTerm: Term?
+  /// Whether the doubtful tail looked exactly like a torn write, so that ``Settings/tornWriteTicks`` applies.
+  public var isTorn: Bool = false
 
   public init(
     hardState: HardState = HardState(), snapshot: SnapshotMetadata = .empty, entries: [Entry] = [],

@@ -28,6 +28,7 @@ extension Message {
       .commitOnceDurable, .readRequest, .proposalRefused:
       return Message.headerSize + 8
     case .campaignNow: return Message.headerSize
+    case .logReport: return Message.headerSize + 32
     }
   }
 
@@ -90,6 +91,11 @@ extension Message {
       }
     case .proposalRefused(let context): encode(context, kind: .proposalRefused, into: &bytes)
     case .campaignNow: encodeHeader(.campaignNow, into: &bytes)
+    case .logReport(let report):
+      encodeHeader(.logReport, flags: report.isIntact ? 1 : 0, into: &bytes)
+      for end in [report.end, report.ledThrough] {
+        bytes.append(littleEndian: [end.term.rawValue, end.index.rawValue])
+      }
     }
   }
 
@@ -160,6 +166,11 @@ extension Message {
       return .proposal(ForwardedProposal(context: context, content: .payloads(payloads)))
     case .proposalRefused: return .proposalRefused(context: try reader.integer(UInt64.self))
     case .campaignNow: return .campaignNow
+    case .logReport:
+      return .logReport(
+        LogReport(
+          end: LogEnd(term: try reader.term(), index: try reader.logIndex()), isIntact: flags != 0,
+          ledThrough: LogEnd(term: try reader.term(), index: try reader.logIndex())))
     }
   }
 
@@ -222,10 +233,11 @@ extension Message {
     case proposalRefused = 14
     case campaignNow = 15
     case commitOnceDurable = 16
+    case logReport = 17
 
     var knownFlags: UInt16 {
       switch self {
-      case .preVoteRequest, .preVoteResponse, .voteRequest, .voteResponse, .readResponse, .proposal:
+      case .preVoteRequest, .preVoteResponse, .voteRequest, .voteResponse, .readResponse, .proposal, .logReport:
         return 1
       default: return 0
       }

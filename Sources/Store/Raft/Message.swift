@@ -43,6 +43,22 @@ public struct Message: Sendable, Equatable {
     case proposalRefused(context: UInt64)
     /// The leader asks this follower to campaign at once, to take over from it.
     case campaignNow
+    /// Answers an inquiry: see ``VoteRequest/isInquiry``. Like a pre-vote request, it carries the term on the sender's
+    /// disk, and changes no term.
+    case logReport(LogReport)
+  }
+
+  /// What a member with a doubtful tail needs to know about another member's log.
+  public struct LogReport: Sendable, Equatable {
+    public var end: LogEnd
+    /// Whether the sender's log has lost nothing that the sender has acknowledged.
+    public var isIntact: Bool
+    /// The last entry that the sender appended as a leader, if it has stepped down since its start; otherwise zeros.
+    public var ledThrough: LogEnd
+
+    public init(end: LogEnd, isIntact: Bool, ledThrough: LogEnd) {
+      (self.end, self.isIntact, self.ledThrough) = (end, isIntact, ledThrough)
+    }
   }
 
   public struct VoteRequest: Sendable, Equatable {
@@ -53,6 +69,10 @@ public struct Message: Sendable, Equatable {
     public var lastTerm: Term
     /// The leader itself asked for this campaign, so the receiver's loyalty to it doesn't count.
     public var isTransfer: Bool
+
+    /// Whether this pre-vote request only asks for a ``LogReport``. A release without that message refuses the pre-vote,
+    /// and never asks, so the message needs no feature level.
+    public var isInquiry: Bool { candidacy == .zero }
 
     @inlinable public init(
       candidacy: Term, lastIndex: LogIndex, lastTerm: Term, isTransfer: Bool = false

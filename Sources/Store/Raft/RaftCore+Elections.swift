@@ -6,7 +6,7 @@ extension RaftCore {
   /// Time has advanced by one tick.
   public mutating func tick() {
     ticks &+= 1
-    if doubt != nil, doubtTerm == nil { doubt = nil }
+    if doubt != nil { tickInDoubt() }
     if role == .leader {
       tickAsLeader()
       return
@@ -88,7 +88,7 @@ extension RaftCore {
       votes = record.membership.isVoter(id)
       if record.index <= commit { break }
     }
-    guard votes, !isRepairing, coversLostEntries(LogEnd(term: log.lastTerm, index: log.lastIndex)) else { return false }
+    guard votes, !isRepairing, coversLostEntries(logEnd) else { return false }
     guard let started = persistence.oldestWriteStart else { return true }
     return ticks &- started < UInt64(settings.diskStallTicks)
   }
@@ -113,9 +113,9 @@ extension RaftCore {
   }
 
   /// A member with a doubtful tail relies on the request's term, so a crash must not take that term back.
-  mutating func sendPreVoteRequest(to voter: NodeID) {
-    pending.messages.append(
-      Message(from: id, to: voter, term: persistence.durableTerm, body: .preVoteRequest(ownCandidacy(term.next))))
+  mutating func sendPreVoteRequest(to voter: NodeID, isInquiry: Bool = false) {
+    let request: Message.VoteRequest = ownCandidacy(isInquiry ? .zero : term.next)
+    pending.messages.append(Message(from: id, to: voter, term: persistence.durableTerm, body: .preVoteRequest(request)))
   }
 
   /// Begins a new term as its candidate. The requests leave when the own vote is durable.
@@ -313,6 +313,7 @@ extension RaftCore {
   }
 
   private mutating func giveUpLeadership() {
+    ledThrough = logEnd
     transferTarget = nil
     needsFlush = false
     uncommittedBytes = 0

@@ -19,37 +19,29 @@ public import Primitives
 //   3. The most up-to-date log among the other voters, once *all* of them have reported theirs. An entry that none of
 //      them has either was never committed, or has no copy left. So a cluster starts although every member's tail is
 //      torn.
+//   4. The last entry of the doubtful term's leader, if that leader has stepped down and not restarted since. It had all
+//      that was committed before its term, sent nothing that it didn't have, and never leads that term again. A leader
+//      that has restarted proves nothing: it sends entries before it syncs them, and its followers may be a quorum.
+//   5. The most up-to-date log among some *intact* voters, if all other voters together are no quorum. Proof: a commit
+//      takes a quorum of the membership that held at the entry (`hasQuorumOfItsMembership`). If this member acknowledged
+//      the entry and lacks it now, that membership is its newest, since a change of the members is never in doubt. So
+//      one of the intact voters was in the quorum, and still has the entry. A voter that is itself in doubt or under
+//      repair doesn't count: two of five may have lost the same entry.
 //
-// A request for a vote or pre-vote is such a report, in every release. It counts only if its sender has left the
+// A request for a vote or pre-vote is a report for rule 3, in every release. Rules 4 and 5 take a `LogReport`, which the
+// member asks for while it has no leader. For rules 3 and 5, a report counts only if its sender has left the
 // doubtful term, and so accepts no more entries from that term's leader. The member in doubt therefore enters the next
 // term, and its responses bring the others along.
 //
 // Worked example. A and B have acknowledged entry 8 in term 2, and C ends at 7. B's tail is damaged, and B and C start.
 // C reports 7, but B has not heard from A, and refuses. A starts and reports 8; B refuses C again, and elects A.
 //
-// What is left out: if A never returns, B and C wait for an operator, even if B's write was merely torn.
+// If A never returns, nothing can be proved. After damage, B and C then wait for an operator. But a tail that looks
+// exactly like a torn write was almost certainly never acknowledged, so B waits only for `Settings.tornWriteTicks`, and
+// then takes the best log of the voters that have reported. This is the one rule without a proof. B stays in doubt until
+// rule 1 applies, so no other member's proof relies on it.
 //
 // Source: Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", 2018.
-
-/// The term and index of a log's last entry. The greater of two is the more up-to-date.
-struct LogEnd: Comparable, Sendable {
-  var term: Term
-  var index: LogIndex
-
-  static func < (left: LogEnd, right: LogEnd) -> Bool { (left.term, left.index) < (right.term, right.index) }
-}
-
-/// What a member has learned about the entries that its doubtful tail may have held.
-struct TailDoubt: Sendable {
-  /// The term of the leader that sent them.
-  let term: Term
-  /// A log that reaches this end has all of them that were committed.
-  var safeEnd: LogEnd
-  /// The latest report of each voter. An earlier one may name entries that a crash has taken back.
-  var reports: [NodeID: LogEnd] = [:]
-
-  init(term: Term) { (self.term, safeEnd) = (term, LogEnd(term: term.next, index: .zero)) }
-}
 
 extension RaftCore {
   /// Whether this member has yet to get back the entries before its repair's barrier. They are committed, so its
@@ -64,11 +56,21 @@ extension RaftCore {
     return LogEnd(term: log.term(at: index) ?? .zero, index: index) < doubt.safeEnd ? doubt.term : nil
   }
 
-  /// The voters that a member with a doubtful tail has yet to hear from, if no leader appears.
+  /// The voters whose absence keeps this member from voting, if no leader appears: those that have not reported, or else
+  /// those with the best log.
   public var awaitedVoters: [NodeID] {
-    guard let doubt else { return [] }
-    return otherVoters.filter { doubt.reports[$0] == nil }
+    guard let doubt, isVoter || isOutgoingVoter, !settles(doubt, logEnd) else { return [] }
+    let silent: [NodeID] = otherVoters.filter { doubt.reports[$0] == nil }
+    let absent: [NodeID] = silent.filter { !isInContact(with: $0) }
+    if !silent.isEmpty { return absent.isEmpty ? silent : absent }
+    let best: LogEnd? = otherVoters.compactMap { doubt.reports[$0] }.max()
+    return otherVoters.filter { doubt.reports[$0] == best }
   }
+
+  /// Whether this member has waited in vain after a torn write, and votes without a proof.
+  public var hasStoppedWaiting: Bool { doubt?.overdueTicks != nil }
+
+  @inline(__always) public var logEnd: LogEnd { LogEnd(term: log.lastTerm, index: log.lastIndex) }
 
   /// An entry that this member has proposed since its start is committed. Whatever the member acknowledged before lies
   /// before that entry.
@@ -80,11 +82,23 @@ extension RaftCore {
   /// Whether a log with this end has every entry that this member may have acknowledged and lost.
   func coversLostEntries(_ end: LogEnd) -> Bool {
     if isRepairing, repairTerm.map({ end < LogEnd(term: $0, index: repairIndex) }) ?? true { return false }
-    guard let doubt, end < doubt.safeEnd else { return true }
-    return otherVoters.allSatisfy { voter in doubt.reports[voter].map { $0 <= end } ?? false }
+    return doubt.map { settles($0, end) } ?? true
+  }
+
+  private func settles(_ doubt: TailDoubt, _ end: LogEnd) -> Bool {
+    guard end < doubt.safeEnd else { return true }
+    // A member under repair goes through the memberships of the past.
+    if peersShareRelease, !isRepairing, tally(own: true, { doubt.intactLogs[$0.id].map { $0 > end } }) == .lost {
+      return true
+    }
+    // The voter with the best log may have left since its report, or may be unable to win.
+    if let overdue = doubt.overdueTicks, overdue >= TailDoubt.bestLogTimeouts * settings.electionTicks { return true }
+    return otherVoters.allSatisfy { voter in doubt.reports[voter].map { $0 <= end } ?? hasStoppedWaiting }
   }
 
   private var otherVoters: [NodeID] { peers.filter { $0.isVoter || $0.isOutgoingVoter }.map(\.id) }
+
+  // MARK: Reports
 
   /// Takes a request for a vote or pre-vote as a report of its sender's log.
   mutating func noteReport(_ request: Message.VoteRequest, from sender: NodeID, in senderTerm: Term) {
@@ -107,5 +121,51 @@ extension RaftCore {
     let voters: [NodeID] = doubtTerm == nil || role == .preCandidate ? [] : otherVoters
     for voter in voters + owedReports.filter({ !voters.contains($0) }) { sendPreVoteRequest(to: voter) }
     owedReports = []
+  }
+
+  mutating func answerInquiry(from asker: NodeID) {
+    let isIntact: Bool = doubtTerm == nil && !isRepairing
+    let report: Message.LogReport = Message.LogReport(end: logEnd, isIntact: isIntact, ledThrough: ledThrough)
+    pending.messages.append(Message(from: id, to: asker, term: persistence.durableTerm, body: .logReport(report)))
+  }
+
+  mutating func handleLogReport(_ report: Message.LogReport, from sender: NodeID, in senderTerm: Term) {
+    guard let known = doubt else { return }
+    if report.ledThrough.term == known.term { doubt?.safeEnd = min(known.safeEnd, report.ledThrough) }
+    if report.isIntact, senderTerm > known.term, otherVoters.contains(sender) { doubt?.intactLogs[sender] = report.end }
+    if !settles(known, report.end), coversLostEntries(report.end) { hastenElection() }
+  }
+
+  // MARK: Waiting
+
+  mutating func tickInDoubt() {
+    if doubtTerm == nil { doubt = nil }
+    guard doubt != nil, leader == nil else { return }
+    if ticks % UInt64(settings.electionTicks) == 0 {
+      for voter in otherVoters { sendPreVoteRequest(to: voter, isInquiry: true) }
+    }
+    // The time that a member spends alone gives no absent voter a chance to be preferred.
+    guard doubt?.contacts.keys.contains(where: isInContact) == true else { return }
+    doubt?.waitedTicks += 1
+    if doubt?.overdueTicks == 0 { hastenElection() }
+  }
+
+  /// Machines boot one after the other, so the wait begins again with each voter that appears, until there is a quorum.
+  mutating func noteContact(with sender: NodeID) {
+    guard let known = doubt?.contacts.count, known < Limits.members || doubt?.contacts[sender] != nil else { return }
+    if !isInContact(with: sender), otherVoters.contains(sender), tally(own: true, { isInContact(with: $0.id) }) != .won
+    {
+      doubt?.waitedTicks = 0
+    }
+    doubt?.contacts[sender] = ticks
+  }
+
+  private func isInContact(with member: NodeID) -> Bool {
+    doubt?.contacts[member].map { ticks - $0 <= UInt64(TailDoubt.contactTimeouts * settings.electionTicks) } ?? false
+  }
+
+  /// Lets the election timeout expire. This member's request then makes a voter with a better log campaign at once.
+  private mutating func hastenElection() {
+    if role == .follower, leader == nil { electionElapsed = electionTimeout }
   }
 }

@@ -7,7 +7,10 @@ extension RaftCore {
   public mutating func receive(_ message: Message) {
     guard message.to == id, message.from != id else { return }
     let from = message.from
+    if doubt != nil { noteContact(with: from) }
     switch message.body {
+    case .preVoteRequest(let request) where request.isInquiry: return answerInquiry(from: from)
+    case .logReport(let report): return handleLogReport(report, from: from, in: message.term)
     case .preVoteRequest(let request):
       // Changes no term: the point of a pre-vote is that it disturbs nobody.
       noteReport(request, from: from, in: message.term)
@@ -68,6 +71,7 @@ extension RaftCore {
     case .proposal(let proposal): handleForwarded(proposal, from: from)
     case .proposalRefused(let context): pending.refusedProposals.append(context)
     case .campaignNow: handleCampaignNow(from: from)
+    case .logReport: break
     }
   }
 

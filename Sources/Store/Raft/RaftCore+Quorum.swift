@@ -50,8 +50,7 @@ extension RaftCore {
 
   /// What the answers so far decide.
   func tally(own: Bool?, _ answer: (borrowing Progress) -> Bool?) -> Tally {
-    func half(_ count: Int, _ ownAnswer: Bool??, _ includes: (borrowing Progress) -> Bool) -> Tally
-    {
+    func half(_ count: Int, _ ownAnswer: Bool??, _ includes: (borrowing Progress) -> Bool) -> Tally {
       var yes = 0
       var no = 0
       func take(_ answer: Bool?) {
@@ -72,6 +71,18 @@ extension RaftCore {
       outgoingVoterCount, isOutgoingVoter ? .some(own) : nil, { $0.isOutgoingVoter })
     if incoming == .lost || outgoing == .lost { return .lost }
     return incoming == .won && outgoing == .won ? .won : .open
+  }
+
+  /// Whether a quorum of the membership that held at `index` has that entry on disk.
+  ///
+  /// Raft would let the newest membership alone commit the entries before it. But a member that acknowledges only those
+  /// doesn't know that membership, and if it loses them, it must know whom to ask: see `RaftCore+LostEntries`.
+  func hasQuorumOfItsMembership(_ index: LogIndex) -> Bool {
+    let held: Membership = (memberships.last { $0.index <= index } ?? memberships[0]).membership
+    let holders: [NodeID] = peers.filter { $0.match >= index }.map(\.id) + (persistedIndex >= index ? [id] : [])
+    return [held.voters, held.votersOutgoing].allSatisfy {
+      $0.isEmpty || $0.count(where: holders.contains) > $0.count / 2
+    }
   }
 
   /// Where `id` stands in `peers`.

@@ -105,6 +105,8 @@ extension RaftCore {
     guard canPromiseCommits, peers[position].state == .replicate,
       peers[position].isVoter || peers[position].isOutgoingVoter
     else { return .zero }
+    // A follower can't check `hasQuorumOfItsMembership`.
+    guard memberships[memberships.count - 1].index <= commit else { return .zero }
     let own = persistence.persistedIndex
     let reached = LogIndex(
       quorumValue(own: own.rawValue) { $0.id == peer ? own.rawValue : $0.match.rawValue })
@@ -319,6 +321,7 @@ extension RaftCore {
     let own = persistence.persistedIndex
     let reached = LogIndex(quorumValue(own: own.rawValue) { $0.match.rawValue })
     guard reached > commit, reached >= termStart else { return }
+    if reached < memberships[memberships.count - 1].index, !hasQuorumOfItsMembership(reached) { return }
     let before = commit
     advanceCommit(to: reached)
     membershipCommitted(since: before)

@@ -87,6 +87,10 @@ public struct RaftCore: Sendable {
   var doubt: TailDoubt?
   /// The members that have asked for this member's vote, and get no request from it: see ``sendReports()``.
   var owedReports: [NodeID] = []
+  /// See ``Message/LogReport/ledThrough``.
+  var ledThrough: LogEnd = LogEnd(term: .zero, index: .zero)
+  /// Whether every member is known to run this release, and so to obey ``hasQuorumOfItsMembership(_:)`` as a leader.
+  public var peersShareRelease: Bool = false
 
   // MARK: Membership
 
@@ -181,7 +185,7 @@ public struct RaftCore: Sendable {
     self.random = random
     reads = ReadQueue(lastBatch: self.random.next())
     log = Log(start: start)
-    (repairIndex, repairTerm, doubt) = (start.repairIndex, start.repairTerm, start.doubtTerm.map(TailDoubt.init))
+    (repairIndex, repairTerm, doubt) = (start.repairIndex, start.repairTerm, TailDoubt(start, settings))
     term = max(start.hardState.term, log.lastTerm)
     vote = term == start.hardState.term ? start.hardState.vote : nil
     applied = max(start.applied, start.snapshot.index)

@@ -15,6 +15,8 @@ public struct Settings: Sendable {
   /// Followers are promised commits only when no linearizable read has come for this long: reads wait until what was
   /// promised is committed. Ticks; 0 promises at all times.
   public var quietTicks: Int = 0
+  /// How long a member with a torn write waits for absent voters. Ticks; nil for no limit.
+  public var tornWriteTicks: Int?
   public var limits = Limits()
 
   public init() {}

@@ -66,6 +66,7 @@ func text(_ body: Message.Body) -> String {
     return "heartbeat commit \(heartbeat.commit) round \(heartbeat.round)"
   case .heartbeatResponse(let round): return "heartbeat answer round \(round)"
   case .commit(let index): return "commit \(index)"
+  case .logReport(let report): return "my log ends at \(report.end.index)/\(report.end.term)"
   case .commitOnceDurable(let index): return "commit \(index) once it is on disk"
   case .readRequest: return "read index?"
   case .readResponse(_, let index): return "read index \(index.map { "\($0)" } ?? "refused")"

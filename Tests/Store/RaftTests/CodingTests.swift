@@ -25,6 +25,10 @@ import Testing
       .heartbeat(.init(commit: LogIndex(40), round: 77)),
       .heartbeatResponse(round: 77),
       .commit(LogIndex(41)), .commitOnceDurable(LogIndex(42)),
+      .logReport(
+        .init(
+          end: LogEnd(term: Term(3), index: LogIndex(9)), isIntact: true,
+          ledThrough: LogEnd(term: Term(2), index: LogIndex(7)))),
       .readRequest(batch: .max),
       .readResponse(batch: 3, index: LogIndex(41)),
       .readResponse(batch: 3, index: nil),
@@ -118,7 +122,7 @@ import Testing
         bytes = (0..<Int(random.below(120))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
         if bytes.count > 2, !random.oneIn(4) {
           bytes[0] = 1
-          bytes[1] = UInt8(random.below(17))
+          bytes[1] = UInt8(random.below(18))
         }
       case 1: bytes.removeLast(Int(random.below(UInt64(bytes.count + 1))))
       case 2:

@@ -102,10 +102,12 @@ final class TranscriptWorld {
       for member in try members(command) { cluster.crash(member) }
     case "restart":
       for member in try members(command) { cluster.start(member) }
-    case "restart-torn":
+    case "restart-damaged", "restart-torn":
       for member in try members(command) {
         member.disk.entries.removeLast(command.integer("losing") ?? 0)
-        cluster.start(member) { $0.doubtTerm = $0.hardState.term }
+        cluster.settings.tornWriteTicks = command.integer("timeout")
+        cluster.start(member) { ($0.doubtTerm, $0.isTorn) = ($0.hardState.term, command.name == "restart-torn") }
+        member.core?.peersShareRelease = !command.has("mixed")
       }
     case "restart-empty":
       for member in try members(command) {

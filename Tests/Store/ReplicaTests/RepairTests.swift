@@ -27,13 +27,16 @@ import Testing
   }
 
   /// Restarts the victim without a put that it has acknowledged, as after a power loss that damaged its tail.
-  private func loseLastPut() throws {
+  private func loseLastPut(isTorn: Bool = false) throws {
     let mark = try #require(cluster.devices[victim].contents(of: Self.markPath))
     let end = Int(cluster.cores[victim].wal.bytesInUse)
     cluster.put(at: leader, answering: RecordingSink())
     try cluster.restart(victim) { disk in
       disk.overwrite(Self.markPath, with: mark)
-      disk.flipBit("/data/wal/0000000000000001.wal", at: end)
+      let path = "/data/wal/0000000000000001.wal"
+      guard isTorn, var bytes = disk.contents(of: path) else { return disk.flipBit(path, at: end) }
+      for place in (end + 16)..<(end + 512) { bytes[place] = 0 }
+      disk.overwrite(path, with: bytes)
     }
     try #require(cluster.cores[victim].currentStatus().hasDoubtfulTail)
   }
@@ -107,12 +110,18 @@ import Testing
     #expect(disk.paths == before)
   }
 
-  @Test func aMemberInDoubtSaysWhomItWaitsFor() throws {
-    try loseLastPut()
+  @Test(arguments: [false, true]) func aMemberInDoubtSaysWhomItWaitsFor(isTorn: Bool) throws {
+    try loseLastPut(isTorn: isTorn)
     cluster.isolated = [leader]
     cluster.tick(120)
     #expect(cluster.leader == nil && cluster.warnings.contains { $0.contains("doesn't vote until it hears from") })
     #expect(cluster.cores[victim].raft.awaitedVoters == [cluster.cores[leader].identity.member])
+    let reason = try #require(cluster.cores[victim].currentStatus().waitReason)
+    #expect(reason.contains(isTorn ? "for up to 20" : "without a time limit"))
+    cluster.tick(110)
+    #expect(
+      (cluster.leader == third) == isTorn && cluster.warnings.contains { $0.contains("going on without") } == isTorn)
+    #expect((cluster.cores[victim].currentStatus().waitReason == nil) == isTorn)
   }
 
   @Test func noSoundMemberIsRemovedUntilTheRepairHasEnded() throws {

@@ -156,6 +156,10 @@ func peerMessageSeeds() -> [[UInt8]] {
     .appendRejected(.init(rejectedIndex: LogIndex(6), hintIndex: LogIndex(3), hintTerm: Term(1))),
     .heartbeat(.init(commit: LogIndex(4), round: 7)), .heartbeatResponse(round: 7),
     .commit(LogIndex(5)), .commitOnceDurable(LogIndex(6)), .readRequest(batch: 4),
+    .logReport(
+      .init(
+        end: LogEnd(term: Term(3), index: LogIndex(9)), isIntact: true,
+        ledThrough: LogEnd(term: Term(2), index: LogIndex(7)))),
     .readResponse(batch: 4, index: LogIndex(5)),
     .proposal(.init(context: 1, content: .payloads([[1], [2, 3]]))),
     .proposal(.init(context: 1, content: .membershipChange(MembershipChange([.addVoter(NodeID(4))])))),

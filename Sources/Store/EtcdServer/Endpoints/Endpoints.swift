@@ -108,7 +108,7 @@ struct Endpoints {
       if let alarm = activeAlarm(query) {
         health(exchange, "ALARM \(alarm.kind.name)")
       } else if front.status.leader == nil, !isSerializable {
-        health(exchange, "RAFT NO LEADER")
+        health(exchange, "RAFT NO LEADER" + (front.status.waitReason.map { ": \($0)" } ?? ""))
       } else if isSerializable {
         health(exchange, nil)
       } else if server.gate.opening != nil {
@@ -168,7 +168,7 @@ struct Endpoints {
           switch name {
           case "data_corruption" where status.alarms.contains { $0.kind == .corrupt }:
             (name, "alarm activated: CORRUPT")
-          case "linearizable_read": (name, problem)
+          case "linearizable_read": (name, problem.map { status.waitReason ?? $0 })
           case "non_learner" where status.restrictions.contains(.learner):
             (name, "not supported for learner")
           default: (name, nil)
@@ -192,7 +192,8 @@ struct Endpoints {
     // The line's end comes with errors alone, as in etcd.
     reply(
       exchange, problem == nil ? .ok : .serviceUnavailable,
-      "{\"health\":\"\(problem == nil)\",\"reason\":\"\(problem ?? "")\"}" + (problem == nil ? "" : "\n"))
+      "{\"health\":\"\(problem == nil)\",\"reason\":\(GatewayCall.quoted(problem ?? ""))}"
+        + (problem == nil ? "" : "\n"))
   }
 
   private func check(

@@ -262,7 +262,7 @@ final class GatewayCall: LocalCallSink {
     return headers
   }()
 
-  private static func quoted(_ text: String) -> String {
+  static func quoted(_ text: String) -> String {
     let data = try? JSONEncoder().encode(text)
     return data.map { String(decoding: $0, as: UTF8.self) }?
       .replacing("\\/", with: "/") ?? "\"\""

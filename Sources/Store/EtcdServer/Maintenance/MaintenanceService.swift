@@ -99,6 +99,7 @@ final class MaintenanceService {
     // There is nothing to downgrade to, so none is ever under way.
     response.downgradeInfo = Etcdserverpb_DowngradeInfo()
     if status.leader == nil { response.errors.append(EtcdError.noLeader.text) }
+    if let reason = status.waitReason { response.errors.append(reason) }
     response.errors += status.alarms.map(\.statusText)
     if status.isDiskFull { response.errors.append("the disk is full") }
     return response

@@ -411,7 +411,7 @@ public struct ReplicaCore {
     status.leaderLostAt = leaderLostAt
     status.commitIndex = raft.commit
     status.appliedIndex = raft.applied
-    status.lastIndex = raft.lastIndex
+    (status.lastIndex, status.lastTerm) = (raft.lastIndex, raft.logEnd.term)
     status.stateHash = store.stateHash
     status.physicallyCompacted = physicallyCompacted
     status.stateBytes = UInt64(clamping: store.bytesInUse)
@@ -431,6 +431,7 @@ public struct ReplicaCore {
     status.counters.proposalsPending = UInt64(proposals.waitingCommands)
     status.counters.proposalsFailed = proposals.failedCommands
     (status.isRepairing, status.hasDoubtfulTail) = (repair.index != nil, repair.isInDoubt)
+    if repair.isInDoubt, leader == nil { status.waitReason = waitReason }
     if let before = longEntry?.statusBefore {
       (status.stateBytes, status.memory) = (before.stateBytes, before.memory)
       status.restrictions.formUnion(before.restrictions.intersection([.noSpace, .largeDeletions]))

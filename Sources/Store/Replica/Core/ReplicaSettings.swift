@@ -37,6 +37,8 @@ public struct ReplicaSettings: Sendable {
   public var scrubInterval: Duration? = .seconds(60)
   /// Whether the member replaces its damaged files by itself.
   public var repairsItself: Bool = true
+  /// How long a member with a torn write waits for absent voters; nil for no limit.
+  public var tornWriteTimeout: Duration? = .seconds(20)
   /// How many heartbeats must have passed without a linearizable read before followers may commit by themselves.
   public var quietHeartbeats = 2
   /// An entry that deletes or reads more keys is applied beside the core: a million take about a second.
@@ -79,6 +81,7 @@ extension ReplicaSettings {
       2, Int(clamping: electionTimeout.wholeNanoseconds / max(heartbeat, 1)))
     settings.diskStallTicks = settings.electionTicks * 3
     settings.forwardedReadTicks = Int(clamping: requestTimeout.wholeNanoseconds / max(heartbeat, 1))
+    settings.tornWriteTicks = tornWriteTimeout.map { max(1, Int(clamping: $0.wholeNanoseconds / max(heartbeat, 1))) }
     settings.watchesEchoes = true
     settings.limits = raftLimits
     return settings

@@ -14,6 +14,8 @@ public struct ReplicaStatus: Sendable {
   public var appliedIndex: LogIndex = .zero
   /// Last index in the log, committed or not.
   public var lastIndex: LogIndex = .zero
+  /// The term of the entry at `lastIndex`.
+  public var lastTerm: Term = .zero
   /// Equal on all members at equal `appliedIndex`.
   public var stateHash: UInt64 = 0
   /// The revision up to which compaction has removed what it makes unreadable; -1 before the first one.
@@ -37,6 +39,8 @@ public struct ReplicaStatus: Sendable {
   public var isRepairing: Bool = false
   /// Whether the member has dropped a torn or damaged write, and has yet to settle that with its peers.
   public var hasDoubtfulTail: Bool = false
+  /// For whom and why the member waits before it votes, as a sentence for operators; nil if it doesn't.
+  public var waitReason: String?
   /// How large the state may become; nil for no bound.
   public var quotaBytes: UInt64?
   /// What the members may use of what releases have added.

@@ -13,6 +13,10 @@ extension ReplicaCore {
       wal.endDoubt()
       return
     }
+    raft.peersShareRelease = raft.membership.members.allSatisfy {
+      cluster.releases.contains(MemberRelease(member: $0, release: settings.release))
+    }
+    noteWait()
     guard let leader else { return warnOfWaitIfDue() }
     // The leader of a later term sends an entry of its own, which settles the tail.
     guard raft.term == doubtTerm, role != .leader, now >= repair.nextBarrier else { return }
@@ -21,17 +25,49 @@ extension ReplicaCore {
     effects.sends.append((leader, .forward(payload: barrier)))
   }
 
-  private mutating func warnOfWaitIfDue() {
-    guard now >= repair.nextDoubtWarning else { return }
-    repair.nextDoubtWarning = now.advanced(by: ReplicaLimits.doubtWarningInterval)
-    let awaited: [String] = raft.awaitedVoters.map { id in
-      cluster.member(id).flatMap { $0.name.isEmpty ? nil : $0.name } ?? "\(id)"
+  /// See ``ReplicaStatus/waitReason``.
+  var waitReason: String? {
+    if repair.awaitedVoters.isEmpty { return nil }
+    let limit: String = waitLimit.map { "for up to \($0) once a majority runs" } ?? "without a time limit"
+    return "this member's last write was \(repair.isTorn ? "torn" : "damaged") in a crash; before it votes it waits "
+      + "\(limit) to hear from \(awaitedNames), which may have the only copy"
+  }
+
+  /// The voters for whom this member waits until they return, or until an operator deletes its high-water mark.
+  public var votersAwaitedWithoutLimit: [NodeID] { repair.isInDoubt && waitLimit == nil ? repair.awaitedVoters : [] }
+
+  private var waitLimit: Duration? { repair.isTorn ? settings.tornWriteTimeout : nil }
+
+  private var awaitedNames: String {
+    repair.awaitedVoters.map { id in cluster.member(id).flatMap { $0.name.isEmpty ? nil : $0.name } ?? "\(id)" }
+      .joined(separator: " and ")
+  }
+
+  private mutating func noteWait() {
+    if raft.hasStoppedWaiting, !repair.hasStoppedWaiting, !repair.awaitedVoters.isEmpty {
+      effects.warnings.append(
+        ReplicaWarning(
+          "going on without {members}: this member takes its torn last write for unacknowledged, and votes again. The "
+            + "bytes stay in {files}", ["members": awaitedNames, "files": wal.droppedTailsPattern]))
     }
-    if awaited.isEmpty { return }
+    repair.hasStoppedWaiting = raft.hasStoppedWaiting
+    let awaited: [NodeID] = leader != nil || raft.hasStoppedWaiting ? [] : raft.awaitedVoters
+    if exchange(&repair.awaitedVoters, with: awaited) != awaited { statusChanged = true }
+  }
+
+  private mutating func warnOfWaitIfDue() {
+    guard now >= repair.nextDoubtWarning, !repair.awaitedVoters.isEmpty else { return }
+    repair.nextDoubtWarning = now.advanced(by: ReplicaLimits.doubtWarningInterval)
+    if let waitLimit {
+      return effects.warnings.append(
+        ReplicaWarning(
+          "this member doesn't vote until it hears from {members}, which may have the only copy of its torn last write, "
+            + "or until a majority has run for {timeout}", ["members": awaitedNames, "timeout": waitLimit]))
+    }
     effects.warnings.append(
       ReplicaWarning(
         "this member doesn't vote until it hears from {members}, which may have the only copy of entries that its log "
-          + "lost in a crash. Start them; if they are lost for good, accept that risk: stop this member, delete {file} "
-          + "and start it again", ["members": awaited.joined(separator: ", "), "file": wal.highWaterMarkPath]))
+          + "lost in a crash. Start them; if they are lost or can't start, accept that risk: stop this member, delete "
+          + "{file} and start it again", ["members": awaitedNames, "file": wal.highWaterMarkPath]))
   }
 }

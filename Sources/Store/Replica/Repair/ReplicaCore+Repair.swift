@@ -13,6 +13,10 @@ struct RepairState {
   var isInDoubt: Bool
   var nextBarrier: Instant = .origin
   var nextDoubtWarning: Instant
+  /// Whether that tail looked like a torn write, the voters that the member waits for, and whether it has given them up.
+  let isTorn: Bool
+  var awaitedVoters: [NodeID] = []
+  var hasStoppedWaiting: Bool = false
   /// Whether a snapshot from the leader has found no room, and whether the damaged files were deleted for lack of room.
   var lacksRoom: Bool = false
   var hasMadeRoom: Bool = false
@@ -30,7 +34,8 @@ struct RepairState {
   init(_ recovered: RecoveredReplica, settings: ReplicaSettings, now: Instant) {
     index = recovered.isRepairing ? recovered.raftStart.repairIndex : nil
     isInDoubt = recovered.raftStart.doubtTerm != nil
-    nextDoubtWarning = now.advanced(by: settings.electionTimeout * 10)
+    isTorn = recovered.hasTornTail
+    nextDoubtWarning = now.advanced(by: settings.electionTimeout * 5)
     nextScrubStep = settings.scrubInterval.map { now.advanced(by: $0) }
   }
 }

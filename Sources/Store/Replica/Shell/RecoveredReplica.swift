@@ -28,6 +28,8 @@ public struct RecoveredReplica {
   public var isRepairing: Bool { raftStart.repairIndex > .zero }
   /// Whether its log may have lost acknowledged entries at the end: see `RaftCore.doubtTerm`.
   public var hasDoubtfulTail: Bool { raftStart.doubtTerm != nil }
+  /// Whether that tail looked exactly like a torn write.
+  public var hasTornTail: Bool { raftStart.isTorn }
   /// The log entries behind the snapshot.
   public var logEntries: Int { raftStart.entries.count }
   public var snapshotIndex: LogIndex { snapshot.metadata.index }
@@ -196,6 +198,7 @@ public struct RecoveredReplica {
       memory: memory, replay: replay, rejected: rejected, isNew: isNew && repairIndex == .zero)
     (recovered.raftStart.repairIndex, recovered.raftStart.repairTerm) = (repairIndex, barrier?.term)
     (recovered.raftStart.doubtTerm, recovered.droppedTail) = (log.doubtTerm, log.droppedTail)
+    recovered.raftStart.isTorn = log.isTorn
     (recovered.harmlessDamage, recovered.deletedFolders) = (log.harmlessDamage, deletedFolders)
     let disk = ReplicaDisk(
       fileSystem: fileSystem, identity: identity, directory: directory, logDirectory: logDirectory, catalog: catalog,
