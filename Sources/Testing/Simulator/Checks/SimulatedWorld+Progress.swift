@@ -27,10 +27,8 @@ extension SimulatedWorld {
   mutating func serveUnderLastingFaults() throws {
     isHealed = true
     let isStar: Bool = random.oneIn(options.memberCount >= 5 ? 2 : 16)
-    var isDamaged: Bool = members.contains(where: \.isDamaged)
-    for position in present where !isDamaged { isDamaged = (try? recoverLog(of: position))?.doubtTerm != nil }
-    // A majority can only be chosen once the membership and all doubtful tails have settled.
-    if isStar || report.membershipChanges > 0 || !administrator.isIdle || isDamaged {
+    // A majority can only be chosen once the membership has settled.
+    if isStar || report.membershipChanges > 0 || !administrator.isIdle {
       try heal()
       try untilMembershipSettles()
       try waitForAllMembers(toApply: newestCommit)
@@ -44,8 +42,11 @@ extension SimulatedWorld {
     let hubs: [Int] = zip(voters, ends).filter { $1 == ends.max() }.map(\.0)
     let hub: Int = hubs[Int(random.below(UInt64(hubs.count)))]
     let all: [Int] = present
+    let damaged: [Int] = all.filter { members[$0].isDamaged }
     try begin(
-      isStar ? LastingFaults(hub: hub, of: voters, &random) : LastingFaults(majorityOf: voters, among: all, &random))
+      isStar
+        ? LastingFaults(hub: hub, of: voters, &random)
+        : LastingFaults(majorityOf: voters, without: damaged, among: all, &random))
     for _ in 0..<Self.rounds.count { try awaitProgress() }
     (lasting, awaited) = (nil, nil)
   }
@@ -62,6 +63,7 @@ extension SimulatedWorld {
     for member in faults.majority { try heal(member) }
     // A member must get ready under these faults too.
     if faults.majority.count < present.count, random.oneIn(4) { kill(faults.majority[0]) }
+    if faults.majority.count < present.count, options.hasFaults, random.oneIn(4) { tearWrites(among: faults.majority) }
   }
 
   private mutating func awaitProgress() throws {

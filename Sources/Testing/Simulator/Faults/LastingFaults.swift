@@ -33,9 +33,9 @@ struct LastingFaults {
     if random.oneIn(4) { latency = random.below(Self.longestLatency) }
   }
 
-  /// The members of a majority reach each other. Anything may be wrong with the others.
-  init(majorityOf voters: [Int], among all: [Int], _ random: inout RandomSource) {
-    var majority: [Int] = voters
+  /// The members of a majority reach each other, and have undamaged disks. Anything may be wrong with the others.
+  init(majorityOf voters: [Int], without damaged: [Int], among all: [Int], _ random: inout RandomSource) {
+    var majority: [Int] = voters.filter { !damaged.contains($0) }
     while majority.count > voters.count / 2 + 1 { majority.remove(at: Int(random.below(UInt64(majority.count)))) }
     self.majority = majority
     if random.oneIn(2) { latency = random.below(Self.longestLatency) }

@@ -48,7 +48,6 @@ extension SimulatedWorld {
   /// The administrator looks at the cluster, and asks for what is to be done next.
   mutating func administer() throws {
     schedule.add(.administer, at: delay(100_000_000, isHealed ? 300_000_000 : 1_000_000_000))
-    try overrideDoubts()
     try tellRemoved()
     try leaveJointMembership()
     while let step = administrator.steps.first, isDone(step) {

@@ -138,30 +138,4 @@ extension SimulatedWorld {
       "member \(members[position].id)'s log was damaged, and this goes unnoticed: it ends at \(after.lastIndex) "
         + "instead of \(known.lastIndex)", now)
   }
-
-  /// Spoils the log's trailer, as a write does that begins just before the power fails. Writes are so short that chance
-  /// alone would seldom tear one.
-  mutating func tearNextWrite(of position: Int) {
-    guard !members[position].isDamaged, let last = (try? recoverLog(of: position))?.lastBatch,
-      let bytes = members[position].disk.contents(of: last.path),
-      let trailer = bytes[Int(last.offset)...].firstRange(of: "END\n".utf8)
-    else { return }
-    trace("\(name(position))'s next write is torn")
-    members[position].disk.flipBit(last.path, at: trailer.lowerBound)
-  }
-
-  /// A member with a torn write waits for ever if a voter is lost. The operator then does what the member's log
-  /// advises.
-  mutating func overrideDoubts() throws {
-    let isVoterMissing: Bool = members.contains { $0.isPresent && ($0.isGone || $0.isDamaged && $0.running == nil) }
-    for position in present
-    where members[position].running?.status.hasDoubtfulTail == true && !members[position].isDamaged {
-      guard members[position].running?.status.leader == nil,
-        isVoterMissing || lasting?.majority.contains(position) == true, random.oneIn(8)
-      else { continue }
-      trace("the administrator deletes \(name(position))'s high-water mark")
-      stop(position)
-      try members[position].disk.perform([.remove(path: markPath), .syncDirectory(path: "/data/wal")])
-    }
-  }
 }

@@ -52,7 +52,7 @@ extension SimulatedWorld {
     trace("\(name(position)) starts, life \(members[position].life), release \(members[position].newestLevel)")
     var settings = ReplicaSettings()
     settings.name = "m\(position + 1)"
-    settings.levels = .first ... members[position].newestLevel
+    settings.levels = .first...members[position].newestLevel
     settings.release = "\(members[position].newestLevel).0"
     settings.snapshotCount = swarm.bounds.snapshotCount
     settings.snapshotChunkBytes = swarm.bounds.snapshotChunkBytes
@@ -64,6 +64,7 @@ extension SimulatedWorld {
     // The other seeds with an archive release their logs early, and so get gaps.
     settings.keepsLogForArchive = archive != nil && (options.archives == true || report.seed % 5 == 0)
     settings.scrubInterval = .seconds(2 * options.sparseness)
+    settings.tornWriteTimeout = tornWriteTimeout(of: position, hasTornTail: recovered.hasTornTail)
     let core = ReplicaCore(
       identity: identity, settings: settings, recovered: recovered,
       now: members[position].clock.reading(at: now),
