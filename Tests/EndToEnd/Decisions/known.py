@@ -1,5 +1,6 @@
 """The deliberate differences. A rule quotes its row in the manual, and accepts a `Difference` only in the situation of that row."""
 
+import dataclasses
 import json
 
 from facts import node_alias
@@ -63,6 +64,49 @@ def adopted_first_generation(d):
     return any("1" in values and pod.split()[1] != version and "unowned" not in pod for pod, values in generations.items())
 
 
+@row("the warning `UpdateBlocked`", "DaemonSet UpdateBlocked")
+def blocked_update(d):
+    return any(f"{NOT_READY}:NoSchedule" in taints for taints in about(d.their_facts, "nodes taints").values())
+
+
+def rescued_pods(d, index):
+    """Returns the pods whose claim the spec wants to keep, although after that step Kubernetes would delete it with the pod."""
+    first = written(d, "statefulsets", "spec", "ordinals", "start") or 0
+    wanted = [f"data-app-{first + offset}" for offset in range(written(d, "statefulsets", "spec", "replicas") or 0)]
+    retains = written(d, "statefulsets", "spec", "persistentVolumeClaimRetentionPolicy", "whenScaled") == "Retain"
+    ours, theirs = (
+        {claim for claim, owners in about(trace["facts"][index], "persistentvolumeclaims owners").items() if owners[0].startswith("Pod ")}
+        for trace in (d.tested, d.reference)
+    )
+    return [claim.removeprefix("data-") for claim in theirs - ours if retains or claim in wanted]
+
+
+@row("an undone scale-down", "persistentvolumeclaims", "pods exists", "StatefulSet SuccessfulUpdate")
+def rescued_claim(d):
+    pod = d.subject.partition(" ")[0].removeprefix("data-")
+    if d.topic == "persistentvolumeclaims owners":
+        return pod in rescued_pods(d, d.index)
+    if d.grade == "event":
+        return d.ours and rescued_pods(d, d.index)
+    return d.actions[-1] == ["stop_pods"] and not d.theirs and pod in rescued_pods(d, d.index - 1)
+
+
+@row("a set that is being deleted creates no revision", "controllerrevisions")
+def recreated_revision(d):
+    return not d.ours and about(d.their_facts, "statefulsets exists").get("app") == ["terminating"]
+
+
+@row("an index keeps its failure count", "pods batch.kubernetes.io/job-index-failure-count")
+def kept_failure_count(d):
+    was_suspended = ["patch", "jobs", "app", {"spec": {"suspend": True}}] in d.actions
+    return was_suspended and len(d.ours) == len(d.theirs) and d.ours > d.theirs
+
+
+@row("gives no `MissingJob` event", "CronJob MissingJob")
+def trimmed_job(d):
+    return not d.ours and 0 in (written(d, "cronjobs", "spec", f"{kind}JobsHistoryLimit") for kind in ("successful", "failed"))
+
+
 @row("a suspension clears `startTime` in every version", "jobs startTime")
 def suspended_start_time(d):
     return not d.ours and written(d, "jobs", "spec", "suspend")
@@ -78,8 +122,11 @@ def dropped_run(d):
     return schedule.endswith(("1-5", "*/3 * *", "13 * FRI")) and is_dropped and not is_held
 
 
-@row("a victim that is already terminating", "pods DisruptionTarget")
+@row("a victim that is already terminating", "pods DisruptionTarget", "Pod Preempted")
 def terminating_victim(d):
+    if d.grade == "event":
+        marked = about(d.their_facts, "pods DisruptionTarget")
+        return not d.ours and any(dataclasses.replace(d, key=f"status|pods DisruptionTarget|{pod}").row for pod in marked)
     mark = "True PreemptionByScheduler"
     earlier = about(d.reference["facts"][d.index - 1], "pods exists").get(d.subject, [])
     return 0 < d.theirs.count(mark) - d.ours.count(mark) <= earlier.count("terminating")
@@ -115,6 +162,20 @@ def reserved_volume(d):
     wanted = d.actions[-1][3]["spec"]["resources"]["requests"]["storage"]
     is_large_enough = is_reserved and int(ours["capacity"]["storage"].removesuffix("Gi")) >= int(wanted.removesuffix("Gi"))
     return is_large_enough and theirs and len(theirs["accessModes"]) < len(ours["accessModes"]) and d.subject in (claim, *names)
+
+
+@row("an event names a missing volume", "PersistentVolume VolumeMismatch", "PersistentVolumeClaim VolumeMismatch",
+     "PersistentVolumeClaim FailedBinding")
+def explained_wait(d):
+    claims, volumes = (
+        {name: json.loads(values[0]) for name, values in about(d.their_facts, topic).items()}
+        for topic in ("persistentvolumeclaims volume", "persistentvolumes claim")
+    )
+    if d.topic.endswith("FailedBinding"):
+        has_cause = any(volume and volume not in volumes for _, volume in claims.values())
+    else:
+        has_cause = any(phase == "Available" and claim in claims for phase, claim in volumes.values())
+    return has_cause and set(d.theirs) < set(d.ours)
 
 
 @row("a new leader keeps the `NoExecute` taints", "nodes taints")
