@@ -143,6 +143,14 @@ public final class ServiceRouter: Sendable {
     signal.yield()
   }
 
+  /// No event marks the end of an ``ExternalIPHold``.
+  private func noteAfterHold(_ keys: [ObjectKey]) {
+    Task { [weak self] in
+      try? await Task.pause(for: ExternalIPHold.timeout)
+      for key in keys { self?.note(key) }
+    }
+  }
+
   private func doubt() {
     isInDoubt.store(true, ordering: .sequentiallyConsistent)
     signal.yield()
@@ -195,6 +203,9 @@ public final class ServiceRouter: Sendable {
     var place = place
     var ports: [ObjectKey: [ServicePort]] = [:]
     var checks: [ObjectKey: HealthCheck] = [:]
+    var hold: ExternalIPHold = ExternalIPHold()
+    let origin: MonotonicTime = .now
+    var isFirstRound: Bool = true
     // An informer is synced before its handlers have heard of every object.
     for service in services.list() { note(ObjectKey(service)) }
     signal.yield()
@@ -209,13 +220,17 @@ public final class ServiceRouter: Sendable {
         place = current
         keys.formUnion(ports.keys)
       }
+      var held: [ObjectKey] = []
       for key in keys {
-        let service = services.get(key)
+        var service = services.get(key)
+        if hold.apply(to: &service, key, now: .now - origin, wasServed: isFirstRound) { held.append(key) }
         if let service { warnOfReservedNodePorts(service, at: place) }
         let own = slices.list(index: "service", "\(key)")
         ports[key] = service.map { RuleSet.compile($0, own, for: place) }
         checks[key] = service.flatMap { HealthCheck($0, own, node: settings.nodeName) }
       }
+      isFirstRound = false
+      if !held.isEmpty { noteAfterHold(held) }
       let rules = RuleSet(ports.values.joined(), blocks: blocks.list())
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let old = written, await !keeper.isIntact(old) {
         log.warning("the nftables rules were removed externally; rewriting them")
