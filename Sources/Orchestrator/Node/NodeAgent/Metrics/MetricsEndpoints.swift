@@ -77,14 +77,9 @@ struct MetricsEndpoints: Sendable {
   }
 
   func probes() async -> HTTPResponse {
-    var text = PrometheusText()
-    text.family("prober_probe_total", "counter", "Probes of containers, by their result.")
-    for worker in workers() {
-      for (labels, count) in await worker.probeCounts.sorted(by: { $0.key < $1.key }) {
-        text.sample("prober_probe_total", labels, "\(count)")
-      }
-    }
-    return page(text.text)
+    var pods: [ProbeMetrics] = []
+    for worker in workers() { await pods.insert(worker.probeMetrics, at: worker.isGone ? 0 : pods.count) }
+    return page(ProbeMetrics.page(of: pods))
   }
 
   private func page(_ text: String) -> HTTPResponse {

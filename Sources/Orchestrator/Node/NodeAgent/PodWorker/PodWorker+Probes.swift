@@ -21,8 +21,8 @@ extension PodWorker {
     if wanted.isEmpty, probes == nil { return }
     let runner =
       probes
-      ?? ProbeRunner(handlers) { [weak self] key, name, outcome in
-        await self?.probed(key, name, outcome) ?? false
+      ?? ProbeRunner(handlers) { [weak self] key, name, outcome, duration in
+        await self?.probed(key, name, outcome, duration) ?? false
       }
     probes = runner
     await runner.run(wanted, address: address(sandbox), podState: podState)
@@ -34,12 +34,12 @@ extension PodWorker {
 
   /// Returns whether the container is ready.
   private func probed(
-    _ key: ProbeRunner.Key, _ name: String, _ outcome: ProbeTracker.Outcome
+    _ key: ProbeRunner.Key, _ name: String, _ outcome: ProbeTracker.Outcome, _ duration: Duration
   ) -> Bool {
     let before = lifecycle.probes.verdict(key.container)
     let announcement = lifecycle.probed(key.kind, key.container, name: name, outcome)
     if let announcement { announce(announcement) }
-    probeCounts[AgentMetrics.probeLabels(key.kind, outcome, container: name, of: pod), default: 0] += 1
+    probeMetrics.record(key.kind, outcome, duration, container: name, of: pod)
     if lifecycle.probes.verdict(key.container) != before { poke() }
     return lifecycle.probes.isReady(key.container)
   }

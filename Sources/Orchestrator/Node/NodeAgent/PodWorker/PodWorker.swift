@@ -109,8 +109,7 @@ actor PodWorker {
   var failedPublication: MonotonicTime?
   /// Whether the object's status may not be the API's.
   var mustPublish: Bool
-  /// How often the containers' probes have had which result, by the labels of `prober_probe_total`.
-  var probeCounts: [String: Int] = [:]
+  var probeMetrics: ProbeMetrics = ProbeMetrics()
   private let signals: AsyncStream<Void>
   private let signal: AsyncStream<Void>.Continuation
 

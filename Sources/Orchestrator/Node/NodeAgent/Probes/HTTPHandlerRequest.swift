@@ -16,12 +16,17 @@ struct HTTPHandlerRequest: Sendable {
 
   var target: HTTPTarget
   private(set) var headers: [(name: String, value: String)]
+  /// kubelet offers HTTP/2 in probes, but not in hooks.
+  var offersHTTP2: Bool = false
+  /// Whether the manifest sets `Referer`. Redirects then leave the header alone.
+  private let hasOwnReferer: Bool
 
   init(_ get: ContainerHandler.HTTPGet, address: String, port: Int, userAgent: String) {
     // Of a whole URL in `path`, only the path and the query count.
     let path: String = HandlerRunner.requestTarget(String(Self.split(get.path).path))
     target = HTTPTarget(isSecure: get.isSecure, host: get.host ?? address, port: port, path: path)
     let given: [String] = get.headers.map { $0.name.lowercased() }
+    hasOwnReferer = get.headers.contains { $0.name.lowercased() == "referer" && !$0.value.isEmpty }
     let defaults: [(name: String, value: String)] = [
       ("User-Agent", userAgent), ("Accept", "*/*"), ("Connection", "close"),
     ]
@@ -54,6 +59,11 @@ struct HTTPHandlerRequest: Sendable {
       next = named
     }
     next.path = HandlerRunner.requestTarget(Self.resolve(path, against: next.path))
+    if !hasOwnReferer {
+      removeHeader("referer")
+      // A URL that was encrypted must not be sent in the clear (RFC 9110, section 10.1.3).
+      if next.isSecure || !target.isSecure { headers.append(("Referer", "\(target)")) }
+    }
     target = next
     return true
   }
@@ -72,6 +82,10 @@ struct HTTPHandlerRequest: Sendable {
     var settings = HTTPConnectionPool.Settings(host: target.host, port: target.port, tls: tls)
     settings.connectTimeout = TimeAmount(min(timeout, Limits.connection))
     settings.idleConnections = 0
+    if offersHTTP2, target.isSecure {
+      settings.tls?.applicationProtocols = HTTP2Adapter.protocols
+      settings.adapter = { HTTP2Adapter(http1: $0) }
+    }
     let pool = try HTTPConnectionPool(settings: settings)
     let request = OutgoingRequest(method: "GET", target: target.path, headers: headers)
     // Connecting ignores cancellation, so it gets a task that a cancelled hook can leave behind.

@@ -87,6 +87,7 @@ struct HandlerRunner: Sendable {
     _ get: ContainerHandler.HTTPGet, address: String, port: Int, _ timeout: Duration
   ) async -> ProbeTracker.Outcome {
     var request = HTTPHandlerRequest(get, address: address, port: port, userAgent: probeAgent)
+    request.offersHTTP2 = true
     let deadline: MonotonicTime = .now + timeout
     let response: IncomingResponse
     do {
@@ -143,7 +144,7 @@ struct HandlerRunner: Sendable {
   static func words(_ error: any Error, host: String, port: Int) -> String {
     let place = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     let text = "\(error)"
-    if error is HookFailure { return text }
+    if let failure = error.firstCause(HookFailure.self) { return failure.description }
     if let error = error as? HTTPClientError, error.code == .timedOut {
       return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
     }

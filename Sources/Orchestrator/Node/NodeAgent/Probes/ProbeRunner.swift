@@ -21,8 +21,8 @@ actor ProbeRunner {
     /// Whether this is the readiness probe of a container that isn't ready.
     var awaitsReadiness: Bool
   }
-  /// Takes a probe's outcome, and returns whether the container is ready after it.
-  typealias Report = @Sendable (Key, _ name: String, ProbeTracker.Outcome) async -> Bool
+  /// Takes a probe's outcome and duration, and returns whether the container is ready after it.
+  typealias Report = @Sendable (Key, _ name: String, ProbeTracker.Outcome, Duration) async -> Bool
 
   private struct Running {
     let task: Task<Void, Never>
@@ -76,9 +76,10 @@ actor ProbeRunner {
       running[key]?.isExpedited = false
       running[key]?.wait = wait
       guard case .success = await wait.result, !Task.isCancelled else { continue }
+      let start: MonotonicTime = .now
       let outcome = await handlers.probe(probe.settings, key.container, address: address)
       if Task.isCancelled { return }
-      let isReady: Bool = await report(key, probe.name, outcome)
+      let isReady: Bool = await report(key, probe.name, outcome, .now - start)
       schedule.probed(
         at: .now - origin, isSuccess: outcome.isSuccess, awaitsReadiness: key.kind == .readiness && !isReady)
     }
