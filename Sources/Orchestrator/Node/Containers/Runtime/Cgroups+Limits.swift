@@ -1,4 +1,5 @@
 import Glibc
+import KubeAPI
 import KubeClient
 import Linux
 import Primitives
@@ -55,13 +56,19 @@ extension Cgroups {
   func checkUsage(of container: ContainerRecord, in pod: SandboxRecord, fits new: ContainerConfiguration.Resources)
     throws
   {
-    if let held = container.podResources, held["limits"]["memory"] != new.podSpecification["limits"]["memory"] {
-      try checkUsage("pod", fits: .init(limitsOf: new.podSpecification), pod.cgroupPath)
-    }
+    // The page cache may fill a limit, which must not keep a container from getting more CPU.
+    let podShrinks: Bool = container.podResources.map { Self.lowersMemory($0, to: new.podSpecification) } ?? false
+    let containerShrinks: Bool = Self.lowersMemory(container.resources ?? [:], to: new.specification)
+    guard podShrinks || containerShrinks else { return }
+    if podShrinks { try checkUsage("pod", fits: .init(limitsOf: new.podSpecification), pod.cgroupPath) }
     try checkUsage("container \"\(container.name)\"", fits: new, container.cgroupPath)
-    if container.resources?["limits"]["memory"] != new.specification["limits"]["memory"] {
-      try checkUsage("pod", fits: .init(limitsOf: new.summedLimits), pod.cgroupPath)
-    }
+    if containerShrinks { try checkUsage("pod", fits: .init(limitsOf: new.summedLimits), pod.cgroupPath) }
+  }
+
+  /// Whether a manifest's `resources` get a first or a smaller memory limit.
+  static func lowersMemory(_ old: Value, to new: Value) -> Bool {
+    func bytes(_ value: Value) -> Int64 { ContainerConfiguration.Resources(limitsOf: value).memoryLimitBytes ?? .max }
+    return bytes(new) < bytes(old)
   }
 
   private func checkUsage(_ subject: String, fits resources: ContainerConfiguration.Resources, _ path: String) throws {

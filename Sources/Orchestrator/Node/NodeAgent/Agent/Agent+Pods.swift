@@ -10,6 +10,10 @@ extension Agent {
     let (ended, wanted): (String?, String?) = Self.workerUIDs(after: change)
     if let ended { markGone(ended) }
     let object = change.object
+    // The change may have made room for a deferred resize.
+    for waiting in pods.unordered(index: Self.deferred, "") {
+      workers.withLock { $0[PodView(waiting).uid] }?.worker.poke()
+    }
     if object["metadata"]["annotations"].has(StaticManifest.mirrorAnnotation) { mirrorChanged(change) }
     guard let wanted, let known = ensureWorker(wanted, object, isGone: false) else { return }
     // Asked now: it is the revision of this change, or of the list that it came with.

@@ -107,6 +107,8 @@ public final class Agent: Sendable {
   /// Indexes of `pods`. Finished pods may stay for weeks, and must not slow the others.
   static let byUID: String = "uid"
   private static let unfinished: String = "unfinished"
+  /// The index of the pods whose resize waits for room.
+  static let deferred: String = "deferred"
 
   let settings: Settings
   let client: APIClient
@@ -181,6 +183,7 @@ public final class Agent: Sendable {
       .pods, client: client, fieldSelector: FieldSelector.text("spec.nodeName", is: settings.nodeName), log: logger)
     pods.addIndex(Self.byUID) { [PodView($0).uid] }
     pods.addIndex(Self.unfinished) { PodView($0).isFinished ? [] : [""] }
+    pods.addIndex(Self.deferred) { PodAdmission.deferral(of: PodView($0)) == nil ? [] : [""] }
     self.pods = pods
     services = Informer(.services, client: client, log: logger)
     let nameServer = (runtime.network?.gateway ?? settings.linkAddress(runtime))?.description

@@ -230,7 +230,7 @@ final class PodAdmission: Sendable {
   }
 
   /// Since when a pod's resize has waited for room; nil if it doesn't.
-  private static func deferral(of pod: PodView) -> Timestamp? {
+  static func deferral(of pod: PodView) -> Timestamp? {
     guard let pending: Value = pod.condition("PodResizePending"), pending["reason"] == "Deferred" else { return nil }
     return pending["lastTransitionTime"].timestamp
   }

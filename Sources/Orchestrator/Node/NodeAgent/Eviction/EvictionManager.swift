@@ -191,17 +191,18 @@ struct EvictionManager: Sendable {
       let pod = PodView(object)
       guard let worker = agent.workers.withLock({ $0[pod.uid]?.worker }), await worker.canBeEvicted else { continue }
       workers[pod.uid] = worker
-      candidates.append(await usage(of: pod, shortage.signal, isOneDisk: isOneDisk))
+      candidates.append(await worker.evictionCandidate(for: shortage.signal, isOneDisk: isOneDisk))
     }
     guard let victim = EvictionRanking.rank(candidates, for: shortage.signal).first,
       let worker = workers[victim.pod.uid]
     else { return false }
     let message = EvictionRanking.message(for: victim, shortage)
+    let annotations: [String: String] = EvictionRanking.annotations(for: victim, shortage.signal)
     let grace = tracker.graceSeconds(for: shortage, asked: PodManifest(victim.pod.object).graceSeconds)
     logger.warning(
       "evicting pod {pod}: {details}", metadata: ["pod": "\(ObjectKey(victim.pod.object))", "details": "\(message)"])
     AgentMetrics.countEviction(shortage.signal)
-    await worker.evict(message, graceSeconds: grace)
+    await worker.evict(message, graceSeconds: grace, annotations: annotations)
     // Wait for the pod to stop, so that the resources it frees are measured before another pod is evicted.
     let deadline = MonotonicTime.after(seconds: grace) + Limits.podEnd
     while runtime.pods(uid: victim.pod.uid).contains(where: \.isReady), MonotonicTime.now < deadline {
@@ -212,38 +213,6 @@ struct EvictionManager: Sendable {
       }
     }
     return true
-  }
-
-  private func usage(of pod: PodView, _ signal: EvictionSignal, isOneDisk: Bool) async -> EvictionRanking.Candidate {
-    var candidate = EvictionRanking.Candidate(pod: pod, usage: 0)
-    guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return candidate }
-    guard signal.pressure == .disk else {
-      let used = await runtime.usage(of: [sandbox], now: .wallClock())
-      func amount(_ usage: ResourceUsage?) -> Int64 {
-        Int64(clamping: (signal == .memory ? usage?.unreclaimableBytes : usage?.processes) ?? 0)
-      }
-      candidate.usage = amount(used.sandboxes[sandbox.id])
-      for container in sandbox.containers {
-        candidate.containers[container.name, default: 0] += amount(used.containers[container.id])
-      }
-      return candidate
-    }
-    let volumes = LocalStorage.volumes(of: PodManifest(pod.object)).map { agent.environment.paths.volume(pod.uid, $0) }
-    let measured: EvictionRanking.Candidate? = try? await Disk.onThread { [candidate] in
-      var candidate: EvictionRanking.Candidate = candidate
-      func amount(_ size: Disk.Size?) -> Int64 { (signal.resource == "inodes" ? size?.files : size?.bytes) ?? 0 }
-      // With two disks, only what a pod has on the full one counts.
-      let isImageDisk: Bool = !isOneDisk && signal.isOfImages
-      for container in sandbox.containers {
-        let layer: Int64 = !isOneDisk && runtime.writesBesideImages ? amount(runtime.writtenSize(container.id)) : 0
-        candidate.containers[container.name, default: 0] +=
-          isImageDisk ? layer : amount(runtime.diskUsage(of: container.id)) - layer
-      }
-      candidate.usage = candidate.containers.values.reduce(0, +)
-      for volume in volumes where !isImageDisk { candidate.usage += amount(Disk.size(of: volume)) }
-      return candidate
-    }
-    return measured ?? candidate
   }
 
   // MARK: Telling

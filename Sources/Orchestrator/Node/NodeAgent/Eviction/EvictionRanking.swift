@@ -10,6 +10,21 @@ enum EvictionRanking {
     var usage: Int64
     /// The usage by container name, for the containers whose usage is known.
     var containers: [String: Int64] = [:]
+
+    /// The pod-level request, which kubelet reports only for memory.
+    fileprivate func podRequest(for signal: EvictionSignal) -> Quantity? {
+      signal == .memory ? pod.object["spec"]["resources"]["requests"]["memory"].quantity : nil
+    }
+
+    /// The containers that use more than they requested.
+    fileprivate func offenders(for signal: EvictionSignal) -> [(name: String, usage: String, request: Quantity)] {
+      guard !["inodes", "pids"].contains(signal.resource) else { return [] }
+      return (pod.initContainers + pod.containers).compactMap { container in
+        let request: Quantity = container["resources"]["requests"][signal.resource].quantity ?? .zero
+        guard let name = container["name"].string, let used = containers[name], used > request.value else { return nil }
+        return (name, signal.text(used), request)
+      }
+    }
   }
 
   /// Static pods and those of the classes `system-cluster-critical` and `system-node-critical` are never evicted.
@@ -35,22 +50,29 @@ enum EvictionRanking {
     var message =
       "The node was low on resource: \(signal.resource). Threshold quantity: \(signal.text(shortage.threshold)), "
       + "available: \(signal.text(shortage.available)). "
-    guard !["inodes", "pids"].contains(signal.resource) else { return message }
-    if signal == .memory, let request = candidate.pod.object["spec"]["resources"]["requests"]["memory"].quantity {
+    if let request = candidate.podRequest(for: signal) {
       message +=
         "Pod \(candidate.pod.name) was using \(signal.text(candidate.usage)), request is \(request), "
         + "has larger consumption of memory. "
     }
-    for container in candidate.pod.initContainers + candidate.pod.containers {
-      let request = container["resources"]["requests"][signal.resource].quantity ?? .zero
-      guard let name = container["name"].string, let used = candidate.containers[name], used > request.value else {
-        continue
-      }
+    for (name, usage, request) in candidate.offenders(for: signal) {
       message +=
-        "Container \(name) was using \(signal.text(used)), request is \(request), "
-        + "has larger consumption of \(signal.resource). "
+        "Container \(name) was using \(usage), request is \(request), has larger consumption of \(signal.resource). "
     }
     return message
+  }
+
+  /// The message's facts for programs, as annotations of the `Evicted` event.
+  static func annotations(for candidate: Candidate, _ signal: EvictionSignal) -> [String: String] {
+    let offenders = candidate.offenders(for: signal)
+    var annotations: [String: String] = ["starved_resource": signal.resource]
+    annotations["offending_containers"] = offenders.map(\.name).joined(separator: ",")
+    annotations["offending_containers_usage"] = offenders.map(\.usage).joined(separator: ",")
+    if candidate.podRequest(for: signal) != nil {
+      annotations["offending_pod"] = candidate.pod.name
+      annotations["offending_pod_usage"] = signal.text(candidate.usage)
+    }
+    return annotations
   }
 
   /// Why a node with these conditions doesn't take a new pod; nil if it does.

@@ -24,6 +24,7 @@ extension PodLifecycle {
   struct PendingResize: Sendable, Equatable {
     var reason: String
     var message: String
+    var generation: Int64
   }
 
   // MARK: Agreeing
@@ -39,20 +40,23 @@ extension PodLifecycle {
   /// Takes what the node has said, and returns what to tell about it.
   mutating func resizeJudged(_ verdict: ResizeVerdict, of pod: PodManifest) -> Announcement? {
     let pending: PendingResize
+    let generation: Int64 = pod.object["metadata"]["generation"].integer ?? 0
     switch verdict {
     case .granted:
       allocation = PodAllocation(askedBy: pod.object)
       pendingResize = nil
       resizeFailure = nil
-      hasResizeBegun = true
-      return Self.resizeAnnouncement("ResizeStarted", "Pod resize started", pod)
-    case .deferred(let message): pending = PendingResize(reason: "Deferred", message: message)
-    case .infeasible(let message): pending = PendingResize(reason: "Infeasible", message: message)
+      resizeGeneration = generation
+      return Self.resizeAnnouncement("ResizeStarted", "Pod resize started", pod, generation)
+    case .deferred(let text): pending = PendingResize(reason: "Deferred", message: text, generation: generation)
+    case .infeasible(let text): pending = PendingResize(reason: "Infeasible", message: text, generation: generation)
     }
-    if pending == pendingResize { return nil }
-    pendingResize = pending
+    defer { pendingResize = pending }
+    if resizeGeneration == generation { resizeGeneration = nil }
+    // The message changes with every pod that comes or goes, which is not worth an event.
+    if pending.reason == pendingResize?.reason, generation == pendingResize?.generation { return nil }
     return Self.resizeAnnouncement(
-      "Resize\(pending.reason)", "Pod resize \(pending.reason)", pod, error: pending.message)
+      "Resize\(pending.reason)", "Pod resize \(pending.reason)", pod, generation, error: pending.message)
   }
 
   /// The pod as if it asked for what it was promised.
@@ -64,10 +68,20 @@ extension PodLifecycle {
   mutating func noteAllocation(of pod: PodManifest, _ sandboxes: [SandboxStatus]) {
     guard allocation == nil else { return }
     var held: [String: Value] = [:]
+    let view: PodView = PodView(pod.object)
+    resizeGeneration = view.condition("PodResizeInProgress").map { $0["observedGeneration"].integer ?? 0 }
+    // Without a record, as after a reboot, only the status keeps a container from getting a refused resize.
+    let wasRefused: Bool = view.condition("PodResizePending") != nil
+    for container in pod.initContainers + pod.containers where wasRefused {
+      held[container.name] = pod.recordedStatus(container.name).find("resources")
+    }
     for container in sandboxes.flatMap(\.containers).sorted(by: { $0.attempt < $1.attempt }) {
       if let resources = container.resources { held[container.name] = resources }
     }
     allocation = PodAllocation(askedBy: pod.object, held: held)
+    if wasRefused, pod.object["spec"].has("resources"), let podLevel: Value = pod.object["status"].find("resources") {
+      allocation?.podLevel = podLevel
+    }
     let newest: [ContainerStatus] = sandboxes.flatMap(\.containers).reversed()
     let running: ContainerStatus? = newest.first { if case .running = $0.state { true } else { false } }
     if let podLevel: Value = (running ?? newest.first)?.podResources { allocation?.podLevel = podLevel }
@@ -101,6 +115,14 @@ extension PodLifecycle {
     }
   }
 
+  /// A running container couldn't get other resources. Returns an event for the first failure alone.
+  mutating func resizeFailed(_ message: String, _ pod: PodManifest, now: Timestamp) -> Announcement? {
+    // The wait doesn't grow: a smaller memory limit may fit only for a short while.
+    defer { resizeFailure = Self.failure(after: nil, "Error", message, now) }
+    guard resizeFailure == nil else { return nil }
+    return Self.resizeAnnouncement("ResizeError", "Pod resize error", pod, resizeGeneration ?? 0, error: message)
+  }
+
   private static func inheritingLimits(_ resources: Value, from podLevel: Value) -> Value {
     var resources: Value = resources
     for limit in podLevel["limits"].members { resources["limits"].setDefault(limit.key, to: limit.value) }
@@ -112,7 +134,7 @@ extension PodLifecycle {
       guard policy["restartPolicy"] == "RestartContainer", let name = policy["resourceName"].string else {
         return false
       }
-      return ["limits", "requests"].contains { held[$0][name] != promised[$0][name] }
+      return ["limits", "requests"].contains { held[$0][name].quantity != promised[$0][name].quantity }
     }
   }
 
@@ -132,11 +154,17 @@ extension PodLifecycle {
   /// Tells once that all containers have what they were promised.
   mutating func followResize(_ plan: inout Plan) {
     resizeRestarts.formIntersection(plan.sandboxes.flatMap(\.containers).map(\.id))
-    guard hasResizeBegun, !isResizing(plan) else { return }
-    hasResizeBegun = false
+    guard let generation: Int64 = resizeGeneration, !isResizing(plan) else { return }
+    // After a restart of the agent, the node may have yet to grant the resize again.
+    if generation == plan.pod.object["metadata"]["generation"].integer,
+      allocation != PodAllocation(askedBy: plan.pod.object)
+    {
+      return
+    }
+    resizeGeneration = nil
     resizeFailure = nil
     plan.decision.announcements.append(
-      Self.resizeAnnouncement("ResizeCompleted", "Pod resize completed", allocated(plan.pod)))
+      Self.resizeAnnouncement("ResizeCompleted", "Pod resize completed", allocated(plan.pod), generation))
   }
 
   // MARK: Telling
@@ -153,7 +181,7 @@ extension PodLifecycle {
 
   /// An event with all containers' resources, in Kubernetes' form.
   static func resizeAnnouncement(
-    _ reason: String, _ text: String, _ pod: PodManifest, error: String? = nil
+    _ reason: String, _ text: String, _ pod: PodManifest, _ generation: Int64, error: String? = nil
   ) -> Announcement {
     var summary: Value = [:]
     for list in ["initContainers", "containers"] {
@@ -161,7 +189,7 @@ extension PodLifecycle {
         summary[list].append(["name": container["name"], "resources": container["resources"]])
       }
     }
-    summary["generation"] = Value(pod.object["metadata"]["generation"].integer ?? 0)
+    summary["generation"] = Value(generation)
     if let error { summary["error"] = Value(error) }
     return Announcement(
       isWarning: error != nil, reason: reason, message: "\(text): \(summary.jsonString)", container: "")

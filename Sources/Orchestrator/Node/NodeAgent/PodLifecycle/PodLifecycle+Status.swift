@@ -203,16 +203,24 @@ extension PodLifecycle {
     } else if (plan.pod.initContainers + plan.pod.containers).contains(where: \.mayRestartAll) {
       own.append(condition("AllContainersRestarting", false, reason: isFinal ? notReady?.reason : nil))
     }
-    if let pendingResize, !isFinal {
-      own.append(
-        condition("PodResizePending", true, reason: pendingResize.reason, message: pendingResize.message))
+    // A resize's condition names the generation that it is about, and another reason is a transition.
+    func resizeCondition(_ type: String, _ reason: String?, _ message: String?, generation: Int64?) -> Value {
+      var value: Value = condition(type, true, reason: reason, message: message)
+      if let generation, generation > 0 { value["observedGeneration"] = Value(generation) }
+      if known(type)?["reason"].string != reason { value["lastTransitionTime"] = Value(plan.now) }
+      return value
+    }
+    if let pending: PendingResize = pendingResize, !isFinal {
+      own.append(resizeCondition("PodResizePending", pending.reason, pending.message, generation: pending.generation))
     }
     // A status with the new generation and neither condition would say that the resize is complete.
     let isUnjudged: Bool =
       pendingResize == nil && !plan.isFinal && allocation != PodAllocation(askedBy: plan.pod.object)
     if isResizing(plan) || isUnjudged, !isFinal {
       own.append(
-        condition("PodResizeInProgress", true, reason: resizeFailure?.reason, message: resizeFailure?.message))
+        resizeCondition(
+          "PodResizeInProgress", resizeFailure?.reason, resizeFailure?.message,
+          generation: isUnjudged ? nil : resizeGeneration))
     }
     // What others set stays. PodScheduled is the node's from the binding on, and keeps its place.
     let types = Set(own.compactMap { $0["type"].string }).union(["PodResizePending", "PodResizeInProgress"])

@@ -64,6 +64,7 @@ public struct PodLifecycle: Sendable {
     public var message: String
     /// The container it concerns; empty for the pod.
     public var container: String
+    public var annotations: [String: String] = [:]
   }
 
   public struct Decision: Sendable {
@@ -161,8 +162,8 @@ public struct PodLifecycle: Sendable {
   var pendingResize: PendingResize?
   /// Why they couldn't get what they were promised.
   var resizeFailure: Failure?
-  /// Whether the end of a resize is still to be told.
-  var hasResizeBegun = false
+  /// The pod's generation when the node granted the resize that is under way; nil without one.
+  var resizeGeneration: Int64?
   /// Containers that were stopped to start with other resources.
   var resizeRestarts: Set<ContainerID> = []
   /// The round to which the containers belong that the last decision starts.
@@ -220,13 +221,6 @@ public struct PodLifecycle: Sendable {
       after: volumeFailure, "FailedMount", message, now, firstSeconds: 1)
   }
 
-  /// A running container couldn't get other resources. Returns what to tell about it: the first failure alone.
-  mutating func resizeFailed(_ message: String, _ pod: PodManifest, now: Timestamp) -> Announcement? {
-    let isFirst = resizeFailure == nil
-    resizeFailure = Self.failure(after: resizeFailure, "Error", message, now)
-    return isFirst ? Self.resizeAnnouncement("ResizeError", "Pod resize error", pod, error: message) : nil
-  }
-
   public mutating func volumesPrepared() {
     volumeFailure = nil
     hasVolumes = true
@@ -280,7 +274,7 @@ public struct PodLifecycle: Sendable {
   public mutating func preparationBegan(_ container: ContainerID) { preparations[container] = false }
   public mutating func preparationEnded(_ container: ContainerID) { preparations[container] = true }
 
-  private static func failure(
+  static func failure(
     after previous: Failure?, _ reason: String, _ message: String, _ now: Timestamp,
     firstSeconds: Int64 = Limits.firstBackOffSeconds
   ) -> Failure {

@@ -14,11 +14,10 @@ extension PodWorker {
       lifecycle.wantsResize(pod, environment.runtime.pods(uid: pod.uid))
     else { return nil }
     // A slow answer wakes the loop, which must not repeat the request at once.
-    if lastResizeRequest.map({ $0.asked != PodAllocation(askedBy: pod.object) || $0.end + Limits.retry <= .now })
-      ?? true
-    {
-      await runInBackground(.resize) { await $0.askForResize() }
+    if let last = lastResizeRequest, last.asked == PodAllocation(askedBy: pod.object), .now < last.end + Limits.retry {
+      return Timestamp.wallClock().adding(Limits.retry)
     }
+    await runInBackground(.resize) { await $0.askForResize() }
     return Timestamp.wallClock().adding(lifecycle.pendingResize == nil ? Limits.retry : Limits.resizeInterval)
   }
 

@@ -43,6 +43,40 @@ extension PodWorker {
       && sandboxes.contains(where: \.hasRunningContainers)
   }
 
+  /// The pod's usage of a scarce resource. The requests are the allocated ones, so a pending resize protects no pod.
+  func evictionCandidate(for signal: EvictionSignal, isOneDisk: Bool) async -> EvictionRanking.Candidate {
+    let runtime: any NodeRuntime = environment.runtime
+    var candidate = EvictionRanking.Candidate(pod: PodView(lifecycle.allocated(pod).object), usage: 0)
+    guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return candidate }
+    guard signal.pressure == .disk else {
+      let used = await runtime.usage(of: [sandbox], now: .wallClock())
+      func amount(_ usage: ResourceUsage?) -> Int64 {
+        Int64(clamping: (signal == .memory ? usage?.unreclaimableBytes : usage?.processes) ?? 0)
+      }
+      candidate.usage = amount(used.sandboxes[sandbox.id])
+      for container in sandbox.containers {
+        candidate.containers[container.name, default: 0] += amount(used.containers[container.id])
+      }
+      return candidate
+    }
+    let volumes = LocalStorage.volumes(of: pod).map { environment.paths.volume(pod.uid, $0) }
+    let measured: EvictionRanking.Candidate? = try? await Disk.onThread { [candidate] in
+      var candidate: EvictionRanking.Candidate = candidate
+      func amount(_ size: Disk.Size?) -> Int64 { (signal.resource == "inodes" ? size?.files : size?.bytes) ?? 0 }
+      // With two disks, only what a pod has on the full one counts.
+      let isImageDisk: Bool = !isOneDisk && signal.isOfImages
+      for container in sandbox.containers {
+        let layer: Int64 = !isOneDisk && runtime.writesBesideImages ? amount(runtime.writtenSize(container.id)) : 0
+        candidate.containers[container.name, default: 0] +=
+          isImageDisk ? layer : amount(runtime.diskUsage(of: container.id)) - layer
+      }
+      candidate.usage = candidate.containers.values.reduce(0, +)
+      for volume in volumes where !isImageDisk { candidate.usage += amount(Disk.size(of: volume)) }
+      return candidate
+    }
+    return measured ?? candidate
+  }
+
   /// Ends the pod as failed, with its own grace period, to make room for a critical pod.
   func preempt() {
     guard lifecycle.eviction == nil, !pod.isDeleted, !PodView(pod.object).isFinished else { return }
@@ -53,8 +87,10 @@ extension PodWorker {
   }
 
   /// Ends the pod as failed. A second call may shorten the time.
-  func evict(_ message: String, graceSeconds: Int64, isDisruption: Bool = true) {
-    if lifecycle.eviction == nil { announce("Evicted", message, isWarning: true) }
+  func evict(_ message: String, graceSeconds: Int64, isDisruption: Bool = true, annotations: [String: String] = [:]) {
+    if lifecycle.eviction == nil {
+      announce(.init(isWarning: true, reason: "Evicted", message: message, container: "", annotations: annotations))
+    }
     lifecycle.evicted(message, graceSeconds: graceSeconds, isDisruption: isDisruption)
     poke()
   }
