@@ -7,7 +7,9 @@ import PluginRPC
 extension VolumeManager {
   /// A failure is an event: the pod can use the volume at its old size.
   func expand(_ mount: Mount, _ request: MountRequest) async {
-    guard !request.isReadOnly, !mount.refusesOnlineExpansion, let name = request.spec["claimRef"]["name"].string,
+    // A read-only volume can't grow, which is reported once, at its mount.
+    if request.isReadOnly, mount.record.isReady { return }
+    guard !mount.refusesOnlineExpansion, let name = request.spec["claimRef"]["name"].string,
       let claim = try? await client.get(.volumeClaims, namespace: request.namespace, name: name),
       let reported = Self.bytes(claim["status"]["capacity"])
     else { return }
@@ -50,6 +52,7 @@ extension VolumeManager {
     let capacity = try await client.get(.volumes, name: request.name)["spec"]["capacity"]
     guard let wanted = Self.bytes(capacity), wanted > size else { return }
     guard let resize = try await resizer(mount, request, bytes: wanted) else { return }
+    if request.isReadOnly { throw MountError("requested read-only file system") }
     let record: MountRecord = mount.record
     await takeTurn(record.uniqueName)
     defer { endTurn(record.uniqueName) }

@@ -103,10 +103,11 @@ final class KubePodAPI: PodAPI {
     if view.claims.contains(where: { $0.claim == name && $0.isOwn }), let why = view.objection(toOwn: claim) {
       throw PreparationError(why)
     }
+    let isNew: Bool =
+      pod.recordedPhase == "Pending"
+      && (pod.initContainers + pod.containers).allSatisfy { pod.recordedStatus($0.name)["containerID"].isEmpty }
     // The controllers may have let the claim go before they saw this pod. One that has started holds it.
-    if claim.isBeingDeleted, pod.recordedPhase == "Pending",
-      (pod.initContainers + pod.containers).allSatisfy({ pod.recordedStatus($0.name)["containerID"].isEmpty })
-    {
+    if claim.isBeingDeleted, isNew {
       throw PreparationError("error processing PVC \(pod.namespace)/\(name): PVC is being deleted")
     }
     guard claim.isBound else { throw PreparationError("PVC \(pod.namespace)/\(name) is not bound") }
@@ -114,6 +115,12 @@ final class KubePodAPI: PodAPI {
       claim.isNamed(by: volume["spec"]["claimRef"])
     else {
       throw PreparationError("\(kind) \"\(name)\": volume \"\(claim.volumeName)\" is not bound to this claim")
+    }
+    // A pod with a `nodeName` bypasses the scheduler, and this node may have another disk at the volume's path.
+    if isNew, let selector: Value = volume["spec"]["nodeAffinity"].find("required"),
+      !NodeSelector.matches(selector, NodeView(try await client.get(.nodes, name: view.nodeName)))
+    {
+      throw PodVolumes.WrongNode(volume: claim.volumeName)
     }
     return volume
   }
@@ -212,7 +219,7 @@ final class KubePodAPI: PodAPI {
     object.setDefault("apiVersion", to: "v1")
     recorder.record(
       object, announcement.isWarning ? .warning : .normal, reason: announcement.reason,
-      message: announcement.message, field: field)
+      message: announcement.message, field: field, annotations: announcement.annotations)
   }
 }
 

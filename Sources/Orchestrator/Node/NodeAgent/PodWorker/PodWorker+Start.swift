@@ -83,12 +83,14 @@ extension PodWorker {
         allocated, container, image: inputs.image, attempt: attempt, backOffStep: backOffStep,
         environment: inputs.variables, volumeImages: inputs.volumeImages)
       configuration.round = lifecycle.round
+      configuration.security.supplementalGroups = volumes.groups.added(to: configuration.security.supplementalGroups)
       configuration.mounts = logs.showingOwnLogs(in: configuration.mounts)
       configuration = try await addingDevices(to: configuration)
       if let target = container.target {
-        configuration.processNamespace = sandbox.containers.last {
-          if case .running = $0.state { $0.name == target } else { false }
-        }?.id
+        configuration.processNamespace =
+          sandbox.containers.last {
+            if case .running = $0.state { $0.name == target } else { false }
+          }?.id
         guard configuration.processNamespace != nil else {
           throw PreparationError("the target container \"\(target)\" is not running")
         }

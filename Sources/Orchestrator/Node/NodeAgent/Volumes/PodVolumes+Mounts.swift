@@ -11,6 +11,14 @@ extension PodVolumes {
   /// A volume isn't mounted yet. The volume manager reports the reason, and calls back.
   struct MountPending: Error {}
 
+  /// The node affinity of a PersistentVolume excludes this node.
+  struct WrongNode: Error, CustomStringConvertible {
+    let volume: String
+    var description: String {
+      "MountVolume.NodeAffinity check failed for volume \"\(volume)\" : no matching NodeSelectorTerms"
+    }
+  }
+
   static func isLinked(_ volume: Value) -> Bool {
     ["persistentVolumeClaim", "ephemeral", "csi", "nfs"].contains { volume.has($0) }
   }

@@ -26,6 +26,7 @@ struct PodVolumes: Sendable {
   let tokens = TokenCache()
   let secrets: SecretContent = SecretContent()
   let localEntries: LocalEntries = LocalEntries()
+  let groups: AnnotatedGroups = AnnotatedGroups()
   /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
   let pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String?
 
@@ -131,6 +132,8 @@ struct PodVolumes: Sendable {
         try await prepare(pod, name, source.key, source.value, mounted)
       } catch is MountPending {
         isPending = true
+      } catch let error as WrongNode {
+        failures.append(PreparationError("\(error)"))
       } catch let error where !Task.isCancelled {
         failures.append(PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error))
       }
@@ -160,8 +163,16 @@ struct PodVolumes: Sendable {
       if let problem = Self.problem(withMode: volume["spec"]["volumeMode"].string, of: name, pod) {
         throw PreparationError(problem)
       }
-      if try await mount(name, of: pod, persistentVolume: volume, changed: mounted) { return }
-      try await claimed(name, pod, volume, mounted)
+      groups.note(volume, as: name)
+      let link: String = paths.volume(pod.uid, name)
+      let isNewDevice: Bool = volume["spec"]["volumeMode"] == "Block" && Disk.kind(link) == nil
+      if try await !mount(name, of: pod, persistentVolume: volume, changed: mounted) {
+        try await claimed(name, pod, volume, mounted)
+      }
+      guard isNewDevice else { return }
+      let message: String = "MapVolume.MapPodDevice succeeded for volume \"\(AnyObjectView(volume).name)\""
+      api.announce(
+        .init(isWarning: false, reason: "SuccessfulMountVolume", message: message, container: ""), about: pod)
     case "configMap", "secret", "downwardAPI", "projected":
       var files = Files()
       let mode = source["defaultMode"].int.map { mode_t(truncatingIfNeeded: $0) & 0o777 } ?? 0o644
