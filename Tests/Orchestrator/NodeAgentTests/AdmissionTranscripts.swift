@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeClient
 import Synchronization
 import TestKit
 import Testing
@@ -73,5 +74,14 @@ private final class AdmissionWorld: Sendable {
 extension AdmissionTests {
   @Test func `order and preemption`() throws {
     try GoldenRunner().run("admission.txt") { try AdmissionWorld().run($0.input) }
+  }
+
+  @Test func `preemptions and rejections are counted`() async throws {
+    _ = try AdmissionWorld().run("run a a.io/dongle=1\nask b a.io/dongle=1 priority=2000000000")
+    let pod = json("{'spec':{'securityContext':{'sysctls':[{'name':'kernel.msgmax'}]}}}")
+    _ = try await PodAdmission(sysctls: SysctlAllowlist()).rejection(of: PodManifest(pod))
+    let page: String = ComponentMetrics.shared.page.text
+    #expect(page.contains(#"kubelet_preemptions{preemption_signal="a.io/dongle"}"#))
+    #expect(page.contains(#"kubelet_admission_rejections_total{reason="SysctlForbidden"}"#))
   }
 }

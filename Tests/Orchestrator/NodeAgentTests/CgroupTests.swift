@@ -50,4 +50,11 @@ import Testing
     waitpid(bystander, &status, 0)
     #expect(status == 0)
   }
+
+  @Test func `only a first or smaller memory limit has to fit the usage`() {
+    for (old, new, lowers) in [(0, 1, true), (2, 1, true), (1, 1, false), (1, 2, false), (0, 0, false)] {
+      let limits = [old, new].map { json("{'limits':{'memory':'\($0)'}}") }
+      #expect(Cgroups.lowersMemory(limits[0], to: limits[1]) == lowers)
+    }
+  }
 }

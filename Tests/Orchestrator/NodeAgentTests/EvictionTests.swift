@@ -66,6 +66,7 @@ private struct EvictionWorld {
       lines.append("> evict for \(shortage.signal.rawValue), within \(grace) s")
       if let first = EvictionRanking.rank(pods, for: shortage.signal).first {
         lines.append("\(first.pod.name): \(EvictionRanking.message(for: first, shortage))".trimmingSpace)
+        lines += EvictionRanking.annotations(for: first, shortage.signal).map { "  \($0)=\($1)" }.sorted()
       }
     }
     return lines.joined(separator: "\n")

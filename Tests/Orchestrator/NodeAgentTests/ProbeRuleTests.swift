@@ -101,4 +101,37 @@ import Testing
     let lines: [String] = plain.headers.map { "\($0.name)=\($0.value)" }
     #expect(lines == ["A=", "A=2", "Connection=close"])
   }
+
+  @Test func `a redirect's Referer is the last URL, unless the manifest has one or TLS ends`() {
+    for (own, expected) in [("", ["http://pod:81/a?b", "https://pod:1/", ""]), ("mine", ["mine", "mine", "mine"])] {
+      var next: HTTPHandlerRequest = request("/a?b", ["Referer": own])
+      let found: [String] = ["https://pod:1/", "c", "http://pod/"].map { location in
+        _ = next.follow(status: 302, location: location)
+        return next.headers.filter { $0.name == "Referer" }.map(\.value).joined()
+      }
+      #expect(found == expected)
+    }
+  }
+
+  @Test func `liveness waits for its tick after the startup probe, and a terminating pod gets only readiness`() {
+    var tracker = ProbeTracker()
+    let id = ContainerID(rawValue: "c")
+    tracker.follow(id, [.startup: settings(), .liveness: settings(), .readiness: settings()], recorded: .null)
+    _ = tracker.record(.startup, of: id, name: "c", .success)
+    let kinds: [[String]] = [false, true].map { tracker.active(id, isLeaving: $0).map { $0.0.rawValue }.sorted() }
+    #expect(kinds == [["liveness", "readiness"], ["readiness"]])
+    let liveness = ProbeSchedule(settings(), podAge: .seconds(13), containerAge: .seconds(12), awaitsReadiness: false)
+    #expect(liveness.due == .seconds(7))
+  }
+
+  @Test func `only successful probes are timed, in one series for a pod's name`() {
+    var metrics = ProbeMetrics()
+    let pod = PodManifest(json("{'metadata':{'name':'p','namespace':'n'}}"))
+    for outcome in [ProbeTracker.Outcome.success, .warning(""), .failure(""), .unknown("")] {
+      metrics.record(.liveness, outcome, .milliseconds(250), container: "c", of: pod)
+    }
+    let sums = ProbeMetrics.page(of: [metrics, metrics]).split(separator: "\n").filter { $0.contains("_sum") }.joined()
+    #expect(
+      sums == #"prober_probe_duration_seconds_sum{container="c",namespace="n",pod="p",probe_type="Liveness"} 0.5"#)
+  }
 }

@@ -1,9 +1,12 @@
 import Foundation
+import HTTP1Client
 import HTTPServer
+import HostEnvironment
 import KubeAPI
 import Linux
 import Logging
 import NIOPosix
+import Synchronization
 import TestKit
 import Testing
 
@@ -14,8 +17,8 @@ import Testing
 /// Probes against real servers on loopback.
 @Suite("Probes over the network") struct ProbeTests {
   /// Answers as its paths say, on a port of its own.
-  func withServer<Result>(_ body: (Int) async throws -> Result) async throws -> Result {
-    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: nil) { request in
+  func withServer<Result>(tls: TLSSettings? = nil, _ body: (Int) async throws -> Result) async throws -> Result {
+    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: tls) { request in
       switch request.target.path {
       case "/ok": return .text(200, "fine")
       case "/agent":
@@ -26,6 +29,11 @@ import Testing
       case "/away":
         return HTTPResponse(
           status: 302, fields: ["Location": "http://198.51.100.1/"], body: .bytes(Array("gone".utf8)))
+      case "/version":
+        // Only HTTP/1 has the header `Connection`.
+        return .text(300, "http\(request.fields["Connection"] == nil ? 2 : 1) \(request.fields["Referer"] ?? "")")
+      case "/to-version": return HTTPResponse(status: 302, fields: ["Location": "version"])
+      case "/large": return .text(200, String(repeating: "x", count: 3 << 20))
       case "/circle": return HTTPResponse(status: 302, fields: ["Location": "/circle"])
       case "/slow":
         try? await Task.sleep(for: .seconds(20))
@@ -79,6 +87,41 @@ import Testing
     }
   }
 
+  @Test func `an HTTPS probe speaks HTTP/2 where the server does`() async throws {
+    let certificates = try TestCertificates()
+    try certificates.issueAuthority("own")
+    let files = try ["own.crt", "own.key"].map { String(decoding: try Disk.read(certificates.path($0)), as: UTF8.self) }
+    let tls = TLSSettings(
+      certificateChain: files[0], privateKey: files[1], clientRoots: "", clientCertificates: .ignored)
+    try await withServer(tls: tls) { (port: Int) async throws -> Void in
+      let cases: [(String, ProbeTracker.Outcome)] = [
+        ("agent", .success), ("named", .success), ("large", .success),
+        ("bad", .failure("HTTP probe failed with statuscode: 503")),
+        (
+          "to-version",
+          .warning("Probe terminated redirects, Response body: http2 https://127.0.0.1:\(port)/to-version\n")
+        ),
+      ]
+      for (path, expected) in cases {
+        let headers = "'httpHeaders':[{'name':'Host','value':'inside.test'},{'name':'Keep-Alive','value':'1'}]"
+        let probe = "{'timeoutSeconds':20,'httpGet':{'scheme':'HTTPS','port':\(port),'path':'\(path)',\(headers)}}"
+        #expect(try await outcome(json(probe)) == expected)
+      }
+    }
+  }
+
+  @Test func `an HTTPS probe speaks HTTP/1 to a server that chooses no protocol`() async throws {
+    let certificates = try TestCertificates()
+    try certificates.issueAuthority("own")
+    let port = try Loopback.freePort()
+    let files = ["-cert", certificates.path("own.crt"), "-key", certificates.path("own.key")]
+    let server = try Program(path: "/usr/bin/openssl").start(
+      ["s_server", "-www", "-accept", "127.0.0.1:\(port)"] + files)
+    defer { withExtendedLifetime(certificates) { server.kill() } }
+    _ = waitUntil(seconds: 30) { server.output.contains("ACCEPT") || !server.isRunning }
+    #expect(try await outcome(json("{'timeoutSeconds':20,'httpGet':{'scheme':'HTTPS','port':\(port)}}")) == .success)
+  }
+
   @Test func `a server may end its lines as shell scripts do`() async throws {
     for (status, expected) in [
       ("200 OK", ProbeTracker.Outcome.success), ("500 Oh", .failure("HTTP probe failed with statuscode: 500")),
@@ -109,6 +152,35 @@ import Testing
       let found = try await outcome(["httpGet": ["port": Value(server.port)], "timeoutSeconds": 20])
       #expect((found, server.visitors) == (expected, requests))
     }
+  }
+
+  @Test func `a hook lasts until its body has ended`() async throws {
+    let pieces = Atomic(0)
+    let body: HTTPResponse.Body = .stream { writer in
+      while pieces.add(1, ordering: .relaxed).newValue < 20 {
+        try await writer.write([46])
+        try await Task.sleep(for: .milliseconds(1))
+      }
+    }
+    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: nil) { _ in HTTPResponse(status: 200, body: body) }
+    let hook = ContainerHandler(["httpGet": ["port": Value(try await listener.bind())]], ports: [])!
+    let server = Task { try await listener.run() }
+    defer { server.cancel() }
+    try await HandlerRunner(runtime: NoRuntime()).hook(hook, ContainerID(rawValue: "c"), address: nil)
+    let written: Int = pieces.load(ordering: .relaxed)
+    #expect(written == 20)
+  }
+
+  @Test func `a probe's deadline ends a silent handshake and a silent RPC`() async throws {
+    let server = try RudeServer(.silent)
+    let get = ContainerHandler.HTTPGet(port: .init(text: "", number: nil), path: "", headers: [])
+    var request = HTTPHandlerRequest(get, address: "127.0.0.1", port: server.port, userAgent: "")
+    (request.target.isSecure, request.offersHTTP2) = (true, true)
+    await #expect(throws: HTTPClientError.self) { _ = try await request.send(until: .now + .milliseconds(20)) }
+    let found = await GRPCHealthCheck.run(
+      host: "127.0.0.1", port: server.port, service: "", userAgent: "", timeout: .milliseconds(20))
+    withExtendedLifetime(server) {}
+    #expect("\(found)".hasPrefix("failure(\"timeout: "))
   }
 
   @Test func `a chain of redirects has ten requests`() async throws {
@@ -203,38 +275,4 @@ import Testing
     #expect(settings.failureThreshold == 3)
     #expect(ProbeSettings(nil, ports: []) == nil)
   }
-}
-
-/// For what needs no container.
-struct NoRuntime: ContainerRuntime {
-  private struct Unused: Error {}
-  /// What a connection to any port leads to.
-  var connection: @Sendable () async throws -> ByteStream = { throw Unused() }
-  var execution: @Sendable () throws -> ExecEnd = { throw Unused() }
-  let version = "none"
-  var events: AsyncStream<RuntimeEvent> { AsyncStream { $0.finish() } }
-  func runPodSandbox(_: SandboxConfiguration) async throws -> SandboxID { throw Unused() }
-  func stopPodSandbox(_: SandboxID) async throws { throw Unused() }
-  func removePodSandbox(_: SandboxID) async throws { throw Unused() }
-  func createContainer(
-    in _: SandboxID, _: ContainerConfiguration
-  ) async throws -> ContainerID { throw Unused() }
-  func startContainer(_: ContainerID) async throws { throw Unused() }
-  func stopContainer(_: ContainerID, timeout: Duration) async throws { throw Unused() }
-  func updateContainer(_: ContainerID, _: ContainerConfiguration.Resources) async throws { throw Unused() }
-  func removeContainer(_: ContainerID) async throws { throw Unused() }
-  func streams(of _: ContainerID, _: ExecRequest) async throws -> any RunningCommand { throw Unused() }
-  func run(
-    _: [String], in _: ContainerID, timeout _: Duration, outputLimit _: Int
-  ) async throws -> (end: ExecEnd, output: [UInt8]) { (try execution(), []) }
-  func connect(to _: SandboxID, port: UInt16) async throws -> ByteStream { try await connection() }
-  func pods() -> [SandboxStatus] { [] }
-  func pods(uid: String) -> [SandboxStatus] { [] }
-  func usage(of _: [SandboxStatus], now _: Timestamp) async -> RuntimeUsage { RuntimeUsage() }
-  func logPath(_: ContainerID) -> String? { nil }
-  func writtenSize(_: ContainerID) -> Disk.Size? { nil }
-  func path(_: String, in _: SandboxID) -> String? { nil }
-  func imageStatus(_: String) async throws -> Image? { nil }
-  func listImages() async throws -> [Image] { [] }
-  func pullImage(_: String, secrets: [Value]) async throws -> Image { throw Unused() }
 }

@@ -30,6 +30,7 @@ final class ScriptedAPI: PodAPI {
     /// Whether statuses get no answer.
     var isSilent = false
     var refusesSecrets = false
+    var delaysSecrets = false
   }
   let state: Mutex<State>
 
@@ -40,6 +41,7 @@ final class ScriptedAPI: PodAPI {
   }
   func secret(namespace: String, name: String) async throws -> Value? {
     if state.withLock({ $0.refusesSecrets }) { throw PreparationError("connection refused") }
+    if state.withLock({ $0.delaysSecrets }) { try await Task.sleep(for: .seconds(60)) }
     return state.withLock { $0.secrets[name] }
   }
   func volume(ofClaim name: String, for pod: PodManifest) async throws -> Value {
@@ -566,7 +568,7 @@ struct PodWorkerTests {
             ["name": "a", "image": "127.0.0.1:1/nothing:1"],
             ["name": "b", "image": "NOT A NAME"],
             ["name": "c", "image": "nothing", "imagePullPolicy": "Never"],
-          ]
+          ],
         ]))
     api.state.withLock { $0.refusesSecrets = true }
     try await run(api, fixture) { _ in

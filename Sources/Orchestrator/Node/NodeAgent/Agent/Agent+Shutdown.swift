@@ -33,10 +33,7 @@ extension Agent {
     let mounting = await volumeManager.pods
     for worker in podWorkers {
       let pod = await worker.pod
-      let needsDriver = mounting.contains(pod.uid)
-      let mayBeDriver = await worker.mayServeVolumes && !mounting.isEmpty && !needsDriver
-      let stage = await ShutdownStage(
-        isCritical: worker.isCritical || mayBeDriver, usesHostNetwork: pod.usesHostNetwork && !needsDriver)
+      let stage: ShutdownStage = await worker.shutdownStage(mounting: mounting)
       stages[stage, default: []].append(worker)
       stageOfPod[pod.uid] = stage
     }

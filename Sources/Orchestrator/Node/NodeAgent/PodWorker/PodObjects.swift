@@ -6,8 +6,6 @@ import Synchronization
 /// The ConfigMaps and Secrets that one pod's starts have read, so that a restart needn't wait for a silent API.
 final class PodObjects: Sendable {
   private enum Limits {
-    /// How long a read waits if the pod has read the object before.
-    static let timeout: Duration = .seconds(2)
     /// After a timeout the API isn't asked for this long, so that a start with many objects waits only once.
     static let pause: Duration = .seconds(2)
   }
@@ -15,6 +13,10 @@ final class PodObjects: Sendable {
   /// An entry is null for an object that didn't exist.
   private let known: Mutex<[ObjectReference: Value]> = Mutex([:])
   private let pausesUntil: Mutex<MonotonicTime?> = Mutex(nil)
+  /// How long a read waits if the pod has read the object before.
+  private let timeout: Duration
+
+  init(timeout: Duration = .seconds(2)) { self.timeout = timeout }
 
   /// Returns nil if there is no such object.
   func read(_ reference: ObjectReference, from api: any PodAPI) async throws -> Value? {
@@ -30,7 +32,7 @@ final class PodObjects: Sendable {
       try await fetch()
     } else if pausesUntil.withLock({ $0.map { $0 <= .now } }) ?? true {
       do {
-        if try await within(Limits.timeout, fetch) == nil { pausesUntil.withLock { $0 = .now + Limits.pause } }
+        if try await within(timeout, fetch) == nil { pausesUntil.withLock { $0 = .now + Limits.pause } }
       } catch {
         if let status = error as? StatusError, status.code < 500, status.code != 429 { throw error }
       }

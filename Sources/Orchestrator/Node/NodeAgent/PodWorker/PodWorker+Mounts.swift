@@ -46,6 +46,13 @@ extension PodWorker {
     return false
   }
 
+  /// - Parameter mounting: the UIDs of the pods that have `csi` or `nfs` volumes.
+  func shutdownStage(mounting: Set<String>) -> ShutdownStage {
+    let needsDriver: Bool = mounting.contains(pod.uid)
+    let mayBeDriver: Bool = mayServeVolumes && !mounting.isEmpty && !needsDriver
+    return ShutdownStage(isCritical: isCritical || mayBeDriver, usesHostNetwork: pod.usesHostNetwork && !needsDriver)
+  }
+
   /// Whether other pods' volumes may depend on this pod, as they do on a CSI driver or a storage engine.
   var mayServeVolumes: Bool {
     pod.object["spec"]["containers"].elements.contains { $0["securityContext"]["privileged"] == true }
