@@ -42,7 +42,7 @@ struct WriteFenceTests {
     }
   }
 
-  @Test("creates objects in a namespace that has changed, and none in one that is terminating or gone")
+  @Test("creates objects in a namespace that has changed, and none in one that is terminating, unreadable or gone")
   func namespace() async throws {
     try await ServerFixture.with(store) { _, api in
       let changed = try await api.create(.namespaces, ["metadata": ["name": "team"]])
@@ -51,7 +51,7 @@ struct WriteFenceTests {
       _ = try await api.list(.namespaces)
       store.holdWatches()
       defer { store.letWatchesGo() }
-      for (stored, code) in [(changed.jsonString, nil), (terminating.jsonString, 403), (nil, 404)] {
+      for (stored, code) in [(changed.jsonString, nil), (terminating.jsonString, 403), ("{", 500), (nil, 404)] {
         try await store.set("/registry/namespaces/team", stored)
         let refusal = try await statusOfRefusal {
           try await api.create(.configMaps, namespace: "team", ["metadata": ["generateName": "a"]])

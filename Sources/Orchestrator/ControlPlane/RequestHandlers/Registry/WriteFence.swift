@@ -72,7 +72,11 @@ struct WriteFence: Sendable {
       return cached.revision
     }
     let record: StoreRecord? = try await cache.store.get(prefix + name).record
-    if let status = refusal(record.flatMap { try? Value(json: $0.value) }) { throw Self.refused(status) }
+    let object: Value? = record.flatMap { try? Value(json: $0.value) }
+    if let record, record.decryptionFailure != nil || object?.object == nil {
+      throw Self.refused(.internalError(record.decryptionFailure ?? "the stored object \(prefix)\(name) can't be read"))
+    }
+    if let status = refusal(object) { throw Self.refused(status) }
     return record?.modRevision ?? .zero
   }
 
