@@ -1,4 +1,5 @@
 import ClusterPlan
+import Diagnostics
 import Foundation
 import KubeAPI
 import KubeClient
@@ -58,7 +59,14 @@ public struct ClusterRestore {
         "the archive has no keys of a cluster for that moment, and \(directory)/pki lacks them: copy that directory "
           + "from a control-plane machine or a snapshot")
     }
-    let network: Value? = files[MachineState.fileName].flatMap { try? Value(json: $0) }?.find("network")
+    let machine: Value? = files[MachineState.fileName].flatMap { try? Value(json: $0) }
+    if keys != nil, machine?.object == nil {
+      // The archive may be the only copy of the cluster, so the restore goes on.
+      printError(
+        "martlet: warning: the archive's \(MachineState.fileName) is missing or damaged, so the cluster gets the default "
+          + "address ranges. If it had others, copy \"network\" from another machine's file before 'martlet up'")
+    }
+    let network: Value? = machine?.find("network")
     return try install("the archive", keys: keys, network: keys == nil ? nil : network) { _ in path }
   }
 

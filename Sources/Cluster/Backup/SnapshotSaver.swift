@@ -33,6 +33,8 @@ public struct SnapshotSaver: Sendable {
   ///   - path: an absolute path. An existing file is replaced.
   ///   - needsQuorum: if false, a member without a quorum is used when no other one works; its data may be stale.
   public func save(to path: String, needsQuorum: Bool) async throws -> SnapshotArchive.Manifest {
+    // A snapshot without its ranges would be restored with the default ones.
+    let network: ClusterNetwork? = try MachineState(directory: dataDirectory).network
     let keys = try ClusterKeys(dataDirectory: dataDirectory)
     let folder = URL(filePath: path).deletingLastPathComponent().path
     let staging = try StagingFolder(in: folder)
@@ -47,7 +49,7 @@ public struct SnapshotSaver: Sendable {
       let file = try ClientSnapshotFile(store)
       let manifest = SnapshotArchive.Manifest(
         created: created.description, machine: machine, revision: try file.backend().status().revision,
-        storeBytes: Int64(file.size), network: (try? MachineState(directory: dataDirectory))?.network)
+        storeBytes: Int64(file.size), network: network)
       let archive = staging.path + "/snapshot.tar"
       try SnapshotArchive.pack(folder: staging.path, keys: keys, manifest: manifest, to: archive)
       try SnapshotArchive(path: archive).verify()

@@ -11,4 +11,12 @@ struct RestoreCheckTests {
     try folder.makeUnreadable(name)
     #expect(throws: (any Error).self) { try restore.checkNothingRuns() }
   }
+
+  @Test func noSnapshotIsSavedWithoutItsRanges() async throws {
+    let path = try folder.makeUnreadable("machine.json")
+    let saver = SnapshotSaver(dataDirectory: folder.path, endpoints: [], machine: "m")
+    var failure = ""
+    do { _ = try await saver.save(to: folder.path + "/s.tar", needsQuorum: false) } catch { failure = "\(error)" }
+    #expect(failure.contains("cannot read \(path)"))
+  }
 }
