@@ -294,6 +294,10 @@ extension ServerLoop: GRPCServerDelegate {
         responder.fail(call, GRPCStatus(.valueUnavailable))
         return false
       }
+      if restrictions.contains(.disputed), !RestrictionCheck.isDiagnostic(call.method) {
+        responder.fail(call, RestrictionCheck.disputed)
+        return false
+      }
       if restrictions.contains(.largeDeletions), !restrictionCheck.deletionFits(call.method, message, front) {
         responder.fail(call, RestrictionCheck.deletionTooLarge)
         return false
@@ -313,6 +317,7 @@ extension ServerLoop: GRPCServerDelegate {
     responder.metrics.clientRequests.streams[version] &+= 1
     if isStopping { return responder.fail(call, EtcdError.stopped) }
     if front.restrictions.contains(.learner) { return refuseAsLearner(call, clientVersion: version) }
+    if front.restrictions.contains(.disputed) { return responder.fail(call, RestrictionCheck.disputed) }
     if let value = headers.first(.hasleader), value.elementsEqual("true".utf8) {
       if isLeaderless { return responder.fail(call, EtcdError.noLeader) }
       requireLeaderStreams.insert(call)

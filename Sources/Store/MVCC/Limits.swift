@@ -19,6 +19,9 @@ public enum Limits {
   /// What dropped views had kept and `publish` looks at, so that freeing keeps up with changing
   /// even if nobody runs maintenance: a batch of a few hundred puts retires about as much.
   public static let reclaimedPerPublish = 4096
+  /// Records that maintenance looks at for each new event, so that it soon overtakes a backlog of writes; and the most
+  /// for one slice, which then takes some 30 ms.
+  static let owedMaintenance: (perEvent: Int, most: Int) = (4, 100_000)
   /// Bytes of records that may be written after a view, however small the store, until nothing newer gets into the nodes
   /// that it shows (`Arena`).
   public static let leastBytesBeforeSealing = 16 << 20

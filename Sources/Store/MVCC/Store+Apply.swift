@@ -17,9 +17,11 @@ extension Store {
     _ payload: [UInt8], at index: LogIndex, term: Term, wantsResults: Bool
   ) -> AppliedEntry {
     var applied = AppliedEntry(events: EventBatch(after: revision, through: revision))
+    let eventsBefore: Int = root.events.count
     payload.withUnsafeBytes { bytes in
       apply(bytes, at: index, term: term, wantsResults: wantsResults, &applied)
     }
+    newEvents &+= root.events.count &- eventsBefore
     appliedIndex = index
     applied.events.through = revision
     return applied

@@ -43,6 +43,30 @@ extension Store {
   /// Whether compaction has removed something since the last `publish`, which it takes to free that.
   public var hasUnpublishedCompaction: Bool { compactionEpoch == arena.epoch }
 
+  /// Whether maintenance and publishing have work left that waits for no reader.
+  public var hasMemoryToFree: Bool { !isCompactionFinished || hasUnpublishedCompaction || arena.droppedCount > 0 }
+
+  /// The bytes by which `memoryBytes` has grown since the last `publish`.
+  public var growthSincePublish: Int { memoryBytes &- bytesAtPublish }
+
+  /// The budget with which `runMaintenance` outpaces the events since the last call.
+  public func takeOwedMaintenance() -> Int {
+    min(exchange(&newEvents, with: 0) &* Limits.owedMaintenance.perEvent, Limits.owedMaintenance.most)
+  }
+
+  /// Whether a replay should call `releaseMemory` before its next entry.
+  public func isReleaseDue(afterGrowth bytes: Int) -> Bool { growthSincePublish > bytes || !isCompactionFinished }
+
+  /// Frees all that was compacted, and moves values out of memory as far as the budget demands. Blocks.
+  ///
+  /// - Parameter replaceView: gets each new view. An older one that the caller keeps would hold the memory.
+  public func releaseMemory(inSlicesOf budget: Int, replaceView: (StoreView) -> Void = { _ in }) {
+    repeat {
+      evictValues(budget: budget)
+      replaceView(publish())
+    } while runMaintenance(budget: budget) || hasUnpublishedCompaction || wantsEviction
+  }
+
   private var compactionEnd: UInt64 { UInt64(bitPattern: root.compactRevision &+ 1) }
 
   /// Does a slice of physical compaction and of freeing.

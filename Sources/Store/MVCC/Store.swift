@@ -97,6 +97,10 @@ public final class Store {
   var compactionEpoch: UInt64 = 0
   /// Bytes of the responses that wait for the next view.
   public internal(set) var responseBytesSincePublish: Int = 0
+  /// `memoryBytes` at the last `publish`.
+  private(set) var bytesAtPublish: Int = 0
+  /// Events since the last `takeOwedMaintenance`.
+  var newEvents: Int = 0
   var eviction = Eviction()
   /// Bytes that the responses to the entry that is being applied may still take: all are in memory at once.
   var responseBytesLeft = Limits.maximumResponseBytes
@@ -135,6 +139,7 @@ public final class Store {
   /// they alone had kept; `runMaintenance` frees the rest.
   public func publish() -> StoreView {
     responseBytesSincePublish = 0
+    bytesAtPublish = memoryBytes
     root.isMemoryTight = arena.allocatedBytes >= arena.spillBytes
     if let newest = views.last, newest.appliedIndex == appliedIndex, compactionEpoch < arena.epoch,
       newest.root.isSame(as: root)

@@ -5,9 +5,11 @@ import Primitives
 extension RaftCore {
   mutating func handleAppend(_ append: Message.Append) {
     let last = append.previousIndex + UInt64(append.entries.count)
+    if matched < commit, conflictsWithCommitted(append) { return }
+    leaderCommit = append.commit
     if last <= commit {
-      // Late or repeated: all of it is committed, so it is here and equal to every leader's.
-      accept(through: commit)
+      // The append is late or repeated.
+      acceptCommitted(through: last)
       return
     }
     if append.previousIndex >= commit {
@@ -43,6 +45,9 @@ extension RaftCore {
     owesAcknowledgement = true
   }
 
+  /// Accepts entries that are committed here already, and the later ones that are known to be the leader's too.
+  mutating func acceptCommitted(through index: LogIndex) { accept(through: max(index, min(commit, agreedIndex))) }
+
   /// Tells the leader the last place where the logs may agree: no entry there or before can have a later
   /// term than the leader's. A whole term of entries is passed over in a round trip, not one entry.
   private mutating func reject(_ append: Message.Append) {
@@ -69,7 +74,15 @@ extension RaftCore {
     // leader that replaces what is promised here.
     guard persistence.durableTerm == term else { return nil }
     let index = min(matched, persistence.persistedIndex)
+    if log.tailBytes > keptTailBytes, waitsForApply(toAcknowledge: index) { return nil }
     return index == matched || index > acknowledged ? index : nil
+  }
+
+  /// Whether a follower with a backlog in memory delays an acknowledgement. The leader's window then bounds the
+  /// backlog, even if the disk is faster than the state machine. Applying needs no peer, so the delay ends.
+  private func waitsForApply(toAcknowledge index: LogIndex) -> Bool {
+    // One entry may take seconds after it was handed out. Acknowledgements that a commit may need don't wait for that.
+    handedOut < commit || (applied < commit && index <= leaderCommit)
   }
 
   mutating func sendAcknowledgement() {
@@ -80,6 +93,12 @@ extension RaftCore {
   }
 
   // MARK: Commit
+
+  /// Takes the leader's commit index. The leader goes by acknowledgements, but a disk that has lost a write may have
+  /// the entries back that the write replaced.
+  @inline(__always) mutating func followCommit(_ index: LogIndex) {
+    if index > commit { advanceCommit(to: min(index, agreedIndex)) }
+  }
 
   /// Commits what the leader has promised and this member has on disk by now.
   ///

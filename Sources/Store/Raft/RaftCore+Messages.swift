@@ -42,11 +42,11 @@ extension RaftCore {
       handleAppend(append)
     case .heartbeat(let heartbeat):
       guard hearLeader(from) else { return }
-      advanceCommit(to: min(heartbeat.commit, log.lastIndex))
+      followCommit(heartbeat.commit)
       send(to: from, .heartbeatResponse(round: heartbeat.round))
     case .commit(let index):
       guard hearLeader(from) else { return }
-      advanceCommit(to: min(index, log.lastIndex))
+      followCommit(index)
     case .commitOnceDurable(let index):
       guard hearLeader(from) else { return }
       promisedCommit = max(promisedCommit, index)

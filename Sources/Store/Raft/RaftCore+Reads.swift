@@ -130,16 +130,17 @@ extension RaftCore {
     guard !reads.unsent.isEmpty, let leader, role == .follower else { return }
     reads.lastBatch &+= 1
     reads.forwarded.append(
-      ReadQueue.Forwarded(batch: reads.lastBatch, contexts: reads.unsent, sentAt: ticks))
+      ReadQueue.Forwarded(batch: reads.lastBatch, contexts: reads.unsent, sentAt: ticks, commit: commit))
     reads.unsent.removeAll()
     send(to: leader, .readRequest(batch: reads.lastBatch))
   }
 
   mutating func handleReadResponse(batch: UInt64, index: LogIndex?) {
     guard let place = reads.forwarded.firstIndex(where: { $0.batch == batch }) else { return }
+    let commitAtRequest: LogIndex = reads.forwarded[place].commit
     let contexts = reads.forwarded.remove(at: place).contexts
     reads.count -= contexts.count
-    if let index {
+    if let index, !isContradicted(byReadIndex: index, commitAtRequest: commitAtRequest) {
       for context in contexts { pending.reads.append(ReadReady(context: context, index: index)) }
     } else {
       pending.failedReads += contexts

@@ -88,9 +88,14 @@ extension RaftCore {
     log.trimTail(toBytes: 0, through: min(index, applied, persistence.persistedIndex))
   }
 
+  /// The bound for entries that stay in memory although they are durable and applied.
+  @inline(__always) var keptTailBytes: Int {
+    min(settings.limits.tailBytes, role == .leader ? .max : settings.limits.followerTailBytes)
+  }
+
   /// Entries that are durable and applied are kept for followers up to a bound only.
   private mutating func trimTail() {
-    let bound = min(settings.limits.tailBytes, role == .leader ? .max : settings.limits.followerTailBytes)
+    let bound = keptTailBytes
     guard log.tailBytes > bound else { return }
     log.trimTail(toBytes: bound, through: min(applied, persistence.persistedIndex))
   }

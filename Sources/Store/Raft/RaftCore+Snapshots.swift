@@ -61,9 +61,10 @@ extension RaftCore {
       becomeFollower(term: term, leader: sender)
     }
     electionElapsed = 0
+    if isContradicted(byCommitted: snapshot.index, term: snapshot.term) { return false }
     guard snapshot.index <= commit else { return true }
     // The leader would not offer it if it knew how far this member is.
-    accept(through: commit)
+    acceptCommitted(through: snapshot.index)
     return false
   }
 

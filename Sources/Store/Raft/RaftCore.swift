@@ -120,6 +120,10 @@ public struct RaftCore: Sendable {
 
   /// The log is known to equal the leader's through here, in this term.
   var matched: LogIndex = .zero
+  /// A committed entry that a leader has proved to lack. Once this is set, the member must stop.
+  public internal(set) var contradictedIndex: LogIndex?
+  /// The commit index in the last append. It lies beyond `commit` while the member catches up.
+  public internal(set) var leaderCommit: LogIndex = .zero
   /// The last acknowledgement that was sent in this term.
   var acknowledged: LogIndex = .zero
   /// Through here the leader of this term calls committed what this member has on disk.

@@ -19,6 +19,8 @@ struct ReadQueue: Sendable {
     var contexts: [UInt64]
     /// The tick in which it was sent.
     var sentAt: UInt64
+    /// The member's commit index at that time.
+    var commit: LogIndex
   }
 
   /// On a leader: not in a round yet.

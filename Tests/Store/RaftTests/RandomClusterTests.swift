@@ -94,6 +94,9 @@ struct Schedule {
         core.validate()
         try cluster.drain(member)
       }
+      if let member = cluster.members.first(where: { $0.core?.contradictedIndex != nil }) {
+        throw Cluster.Violation(description: "a leader contradicts the committed log of \(member.id)")
+      }
       if step % 64 == 0 { try cluster.checkLogs() }
     }
   }

@@ -87,6 +87,26 @@ import Testing
     #expect(cluster.cores[away].failure != nil)
   }
 
+  @Test("A member that returns with another state answers no client, even before the majority has decided")
+  func disputedMember() throws {
+    let cluster = try cluster(3)
+    let away = (try #require(cluster.leader) + 1) % 3
+    cluster.isolated = [away]
+    cluster.act(away) { $0.store.stateHash ^= 1 }
+    try put(cluster, 2)
+    cluster.tick(30)
+    let sink = RecordingSink()
+    cluster.act(away) { $0.requestRead(token: 1, sink: sink) }
+    cluster.put(at: away, answering: sink)
+    cluster.isLost = { if case .stateVerdict = $0 { true } else { false } }
+    cluster.isolated = []
+    cluster.tick(10)
+    cluster.act(away) { $0.requestProgress(token: 1, sink: sink) }
+    let refused: [Bool] = sink.replies.map { if case .failed = $0.outcome { true } else { false } }
+    #expect(refused == [true, true, true])
+    #expect(cluster.published[away]?.restrictions == .disputed)
+  }
+
   @Test("A question is answered when its index is applied, and not for entries long gone")
   func ring() {
     var agreement = StateAgreement()

@@ -64,6 +64,13 @@ struct RestrictionCheck {
     }
   }
 
+  /// With this code, clients try another member.
+  static let disputed: GRPCStatus = GRPCStatus(
+    .unavailable, "etcdserver: this member's state differs from its cluster's")
+
+  /// Whether an operator needs a method to compare members.
+  static func isDiagnostic(_ method: EtcdMethod) -> Bool { method == .status || method == .hash || method == .hashKV }
+
   static let deletionTooLarge: GRPCStatus = GRPCStatus(
     .resourceExhausted,
     "etcdserver: this member has neither memory nor disk space to delete so many keys; delete fewer and compact")

@@ -183,6 +183,7 @@ final class WatchService {
   /// The `cancel_reason` for a watcher that can't be created; nil if it can.
   private func refusal(of request: WatchCreateRequest, on stream: WatchStream) -> String? {
     if front.isAuthEnabled, let status = authorizationFailure(of: request, on: stream) { return status.goErrorText }
+    if front.restrictions.contains(.disputed) { return RestrictionCheck.disputed.message }
     if request.startRevision < 0 { return EtcdError.compacted.text }
     let range = request.range
     if !range.isSingleKey, !range.isUnbounded, !range.key.precedes(range.rangeEnd) {

@@ -97,6 +97,7 @@ extension ReplicaCore {
     // Announce now rather than at the next tick, because clients are waiting for the member to become ready.
     announceAttributes()
     guard let context = catchUp.nextQuestion(at: now, timeout: settings.heartbeatInterval * 5) else { return }
+    askForLeaderState()
     raft.requestRead(context: context)
   }
 

@@ -44,6 +44,7 @@ extension ReplicaCore {
       snapshots.sender.receiveProgress(
         index: index, offset: offset, accepted: accepted, from: peer, raft: &raft, now: now, into: &effects)
     }
+    if let index = raft.contradictedIndex { stopAsContradicted(at: index, by: peer) }
   }
 
   /// Hands leadership to the connected voter that has come farthest, if this member leads and there is one.

@@ -76,6 +76,7 @@ public struct ReplicaCore {
   var writing: LogWriteInProgress?
   /// An entry that was met in the last turn, and is applied in the next.
   var postponed: LogIndex?
+  var pace: ApplyPace = ApplyPace()
   /// From the end of the turn that sets it, `store` is empty but for its revisions.
   var longEntry: LongEntry?
   var reads = ReadQueue()
@@ -107,6 +108,7 @@ public struct ReplicaCore {
   var autoCompaction: AutoCompaction?
 
   var agreement = StateAgreement()
+  var comparison: LeaderComparison = LeaderComparison()
   var nextStateCheck = Instant.origin
 
   // MARK: Members and alarms
@@ -281,11 +283,15 @@ public struct ReplicaCore {
   /// Draws every conclusion from what came in, until nothing is left to do or an entry takes a turn of its own, which
   /// `hasMaintenance` tells.
   public mutating func pump() {
-    guard failure == nil else { return }
+    guard failure == nil else {
+      if failure?.isDivergence == true { withholdAnswers() }
+      return
+    }
     defer { checkValues() }
     raft.promisesCommits = cluster.level >= .promisedCommits
-    let due = postponed
-    postponed = nil
+    // After a wait for readers, the turn may be an event loop's.
+    let due = pace.waitsForReaders ? nil : postponed
+    (postponed, pace.waitsForReaders) = (nil, false)
     proposalDue = nil
     repeat {
       proposeInbox()
@@ -325,13 +331,16 @@ public struct ReplicaCore {
     if effects.sends.isEmpty { effects.sends.reserveCapacity(ready.messages.count) }
     for message in ready.messages { effects.sends.append((message.to, .raft(message))) }
     for entry in ready.committed {
+      if pausesForMemory() {
+        postpone(from: entry.index)
+        break
+      }
       if setsAside(entry) { continue }
       if entry.index != due, entry.kind == .normal,
         (due == nil && store.mayWaitForDisk) || store.responseBytesSincePublish > ReplicaLimits.responseBytesPerTurn
       {
         // Messages and responses go out first.
-        postponed = entry.index
-        raft.postpone(from: entry.index)
+        postpone(from: entry.index)
         break
       }
       apply(entry)
@@ -360,6 +369,11 @@ public struct ReplicaCore {
     noteLeadership()
   }
 
+  private mutating func postpone(from index: LogIndex) {
+    postponed = index
+    raft.postpone(from: index)
+  }
+
   private mutating func noteLeadership() {
     if raft.leader != leader {
       if raft.leader != nil { counters.leaderChanges += 1 }
@@ -369,6 +383,7 @@ public struct ReplicaCore {
       announcer.leaderChanged(at: now)
       lessor.leaderChanged(in: raft.term)
       changes.leaderChanged(into: &effects)
+      beginComparison()
     }
     let newRole: ReplicaStatus.Role =
       switch raft.role {
@@ -400,6 +415,7 @@ public struct ReplicaCore {
     }
     reads.release(through: raft.applied, view: view, term: raft.term, into: &effects)
     if leadership.isEstablished { lessor.answerConfirmed(through: raft.applied, now: now, into: &effects) }
+    if comparison.differsFrom != nil { return withholdAnswers() }
     watches.deliver(from: view, into: &effects)
   }
 

@@ -64,6 +64,8 @@ public enum ReplicaLimits {
   static let handOverRetry = Duration.seconds(10)
   /// Bytes of responses after which a turn applies no further entry, so that they leave before more are built.
   static let responseBytesPerTurn: Int = 4 << 20
+  /// Growth of the state after which a turn applies no further entry, so that compacted records are freed in between.
+  static let growthBytesPerTurn: Int = 4 << 20
   /// How long entries stay in memory for followers, at least. One that is further behind gets them from the disk.
   static let tailLifetime: Duration = .seconds(5)
   /// How long a physical compaction waits for readers of older views, such as a snapshot, before it is reported as done.

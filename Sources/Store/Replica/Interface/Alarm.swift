@@ -41,4 +41,6 @@ public struct Restrictions: OptionSet, Sendable, Hashable {
   public static let loadingSnapshot = Restrictions(rawValue: 16)
   /// Memory and disk together may have no room for the tombstones of a large deletion.
   public static let largeDeletions: Restrictions = Restrictions(rawValue: 32)
+  /// The member's state differs from its leader's or the majority's.
+  public static let disputed: Restrictions = Restrictions(rawValue: 64)
 }

@@ -16,7 +16,7 @@ public enum PeerMessage: Sendable, Equatable {
   /// A change of members or alarms for the leader to propose; `id` zero wants no answer.
   case clusterRequest(id: UInt64, command: [UInt8])
   case clusterAnswer(id: UInt64, ClusterAnswer)
-  /// What is your state after this entry?
+  /// What is your state after this entry? A follower asks with index zero for its leader's newest state.
   case stateQuestion(index: LogIndex)
   case stateAnswer(index: LogIndex, revision: Revision, hash: UInt64)
   /// The majority's state after this entry has that hash; they last agreed with all at `lastAgreed`.

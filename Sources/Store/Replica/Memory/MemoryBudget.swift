@@ -19,6 +19,8 @@ public struct MemoryBudget: Sendable {
   /// The limit for resident data plus the values that could not be written to their files. Beyond it the member stops
   /// itself, before it is killed.
   public var overflowBytes: Int
+  /// How much the state may grow before compacted records are freed.
+  public var turnBytes: Int
   /// Responses that clients have not read, and requests that they have not finished.
   public var clientBytes: Int
   /// External values that were written or read lately. The kernel's page cache holds more, in memory that it can take back.
@@ -55,6 +57,7 @@ public struct MemoryBudget: Sendable {
     spillFileBytes = min(bytes / 64, 64 << 20)
     residentBytes = bytes / 2
     overflowBytes = bytes / 8 * 5
+    turnBytes = min(bytes / 128, ReplicaLimits.growthBytesPerTurn)
     clientBytes = min(bytes / 4, 1 << 30)
     cacheBytes = bytes / 32
     tailBytes = bytes / 32
@@ -69,6 +72,8 @@ public struct MemoryBudget: Sendable {
     var settings = settings
     let limits = settings.limits
     settings.limits.tailBytes = min(limits.tailBytes, tailBytes)
+    // A follower, whose budget is usually the same, holds a whole window more than once while it writes it.
+    settings.limits.inFlightBytes = min(limits.inFlightBytes, proposalBytes / 2)
     // A follower must be able to hold what a leader with any budget proposes.
     let least = limits.uncommittedBytes + settings.limits.tailBytes + 1
     settings.limits.unappliedBytes = min(limits.unappliedBytes, max(bytes / 8, least))

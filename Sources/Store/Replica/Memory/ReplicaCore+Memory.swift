@@ -160,6 +160,8 @@ extension ReplicaCore {
     self.memory = memory
     snapshots.mostEntries = memory.budget.logEntries
     proposals.byteLimit = min(proposals.byteLimit, memory.budget.proposalBytes)
+    pace.turnBytes = memory.budget.turnBytes
+    pace.pauseBytes = memory.budget.residentBytes / 2 + memory.budget.overflowBytes / 2
     guard let replay else { return }
     let last = min(replay.through, raft.commit)
     raft.replayFromDisk(through: last)
@@ -175,19 +177,21 @@ extension ReplicaCore {
             break
           }
           apply(entry)
+          if store.isReleaseDue(afterGrowth: pace.turnBytes) { releaseMemory() }
         }
       } catch {
         fail(ReplicaFailure("the log could not be read", cause: error))
       }
-      // What was compacted or evicted is freed now, as it was when the member first applied these entries.
-      repeat {
-        store.evictValues(budget: ReplicaLimits.maintenanceRecordsPerSlice)
-        view = store.publish()
-      } while store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice) || store.wantsEviction
+      releaseMemory()
       if failure == nil, let overflow = memory.overflow(store) { fail(overflow) }
     }
     // No watcher waits for these events.
     watches = WatchTable()
     memory.startFailure = failure.take()
+  }
+
+  /// Frees what was compacted or evicted, as the member did when it first applied these entries.
+  private mutating func releaseMemory() {
+    store.releaseMemory(inSlicesOf: ReplicaLimits.maintenanceRecordsPerSlice) { view = $0 }
   }
 }

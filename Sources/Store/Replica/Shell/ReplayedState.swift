@@ -25,6 +25,7 @@ public final class ReplayedState {
   ///
   /// - Parameter revision: if set, the entry's commands are applied only until the store has reached it.
   public func apply(_ entry: Entry, until revision: Revision? = nil) {
+    if store.isReleaseDue(afterGrowth: ReplicaLimits.growthBytesPerTurn) { releaseMemory() }
     (metadata.index, metadata.term) = (entry.index, entry.term)
     if let command = ClusterCommand.carried(by: entry) {
       // Alarms decide which of the later commands take effect.
@@ -40,10 +41,7 @@ public final class ReplayedState {
 
   /// Frees what was compacted, and moves values out of memory as far as the budget demands.
   public func releaseMemory() {
-    repeat {
-      store.evictValues(budget: ReplicaLimits.maintenanceRecordsPerSlice)
-      _ = store.publish()
-    } while store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice) || store.wantsEviction
+    store.releaseMemory(inSlicesOf: ReplicaLimits.maintenanceRecordsPerSlice)
   }
 
   public func snapshotTask() -> SnapshotTask {

@@ -15,6 +15,8 @@ struct QuotaAlarm {
   private var spaceExpectedUntil = Instant.origin
   /// The size of the state when the alarm was raised, at most the quota. For an alarm of an earlier run it is the quota.
   private var bytesAtAlarm: UInt64?
+  /// What the cluster had committed when this member first wanted to raise the alarm; nil below the quota.
+  private var commitAtExcess: LogIndex?
 
   init(quota: UInt64?) {
     self.quota = quota
@@ -27,7 +29,15 @@ struct QuotaAlarm {
   mutating func pause(at now: Instant) { nextCheck = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
 
   /// A shortcut for `check` when the state is below the quota and no alarm is raised.
-  mutating func noteNoAlarm() { bytesAtAlarm = nil }
+  mutating func noteNoAlarm() { (bytesAtAlarm, commitAtExcess) = (nil, nil) }
+
+  /// Whether the state that calls for the alarm may be one that the cluster has long left. A member that catches up
+  /// passes through every earlier peak. The first commit index counts, so a member that always lags raises it too.
+  mutating func isHistoric(applied: LogIndex, committed: LogIndex) -> Bool {
+    let target: LogIndex = commitAtExcess ?? committed
+    commitAtExcess = target
+    return applied < target
+  }
 
   /// - Parameters:
   ///   - isOverQuota: also true if the state has reached its share of the memory budget.
@@ -43,6 +53,7 @@ struct QuotaAlarm {
       if isCompacting { spaceExpectedUntil = now.advanced(by: ReplicaLimits.alarmCheckInterval) }
       return isAutomatic == nil && now >= spaceExpectedUntil ? .raise : nil
     }
+    commitAtExcess = nil
     guard isAutomatic == true else {
       bytesAtAlarm = nil
       return nil

@@ -20,6 +20,7 @@ extension ReplicaCore {
     if cluster.has(.corrupt) { restrictions.insert(.corrupt) }
     if cluster.member(identity.member)?.isLearner == true { restrictions.insert(.learner) }
     if !catchUp.isDone { restrictions.insert(.catchingUp) }
+    if comparison.differsFrom != nil { restrictions.insert(.disputed) }
     if snapshots.isLoading { restrictions.insert(.loadingSnapshot) }
     if let memory, store.mostTombstoneBytes > memory.tombstoneRoom(store) { restrictions.insert(.largeDeletions) }
     return restrictions
@@ -34,8 +35,12 @@ extension ReplicaCore {
     let alarm = Alarm(.noSpace, member: identity.member)
     let action = quotaAlarm.check(
       bytes: UInt64(clamping: store.bytesInUse), isOverQuota: isOverQuota,
-      isCompacting: isOverQuota && !store.isCompactionFinished, isAutomatic: cluster.raised(alarm)?.isAutomatic,
+      isCompacting: isOverQuota && (!store.isCompactionFinished || isEvictingForRoom),
+      isAutomatic: cluster.raised(alarm)?.isAutomatic,
       isMemoryTight: memory?.isTight(store) == true, now: now)
+    if action == .raise, quotaAlarm.isHistoric(applied: raft.applied, committed: max(raft.commit, raft.leaderCommit)) {
+      return
+    }
     if let action { setOwnAlarm(alarm, isActive: action == .raise) }
   }
 

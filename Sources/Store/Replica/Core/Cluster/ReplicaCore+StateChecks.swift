@@ -9,6 +9,7 @@ extension ReplicaCore {
   mutating func noteState(at index: LogIndex) {
     let mark = StateAgreement.Mark(index: index, revision: store.revision, hash: store.stateHash)
     agreement.applied(mark)
+    if let expected = comparison.expected, expected.index <= index { compare(withLeader: expected) }
     if let waiting = agreement.waiting, waiting.index <= index {
       agreement.stopWaiting()
       if let mark = agreement.mark(at: waiting.index) { answerState(mark, to: waiting.from) }
@@ -18,6 +19,7 @@ extension ReplicaCore {
   /// The leader asks when it is time, and draws the conclusions from the round before.
   mutating func checkStates() {
     guard let interval = settings.stateCheckInterval else { return }
+    askForLeaderState()
     guard role == .leader, leadsWithAppliedTerm else { return agreement.stopAsking() }
     guard now >= nextStateCheck else { return }
     nextStateCheck = now.advanced(by: interval)
@@ -30,6 +32,9 @@ extension ReplicaCore {
   }
 
   mutating func receiveStateQuestion(index: LogIndex, from peer: NodeID) {
+    if role == .leader, index == .zero {
+      return answerState(.init(index: raft.applied, revision: store.revision, hash: store.stateHash), to: peer)
+    }
     guard peer == leader else { return }
     if let mark = agreement.mark(at: index) {
       answerState(mark, to: peer)
@@ -46,6 +51,9 @@ extension ReplicaCore {
   mutating func receiveStateAnswer(
     index: LogIndex, revision: Revision, hash: UInt64, from peer: NodeID
   ) {
+    if peer == leader, comparison.isUnanswered {
+      return compare(withLeader: .init(index: index, revision: revision, hash: hash))
+    }
     guard role == .leader else { return }
     agreement.answered(.init(index: index, revision: revision, hash: hash), by: peer)
     conclude(isLast: false)
@@ -89,11 +97,9 @@ extension ReplicaCore {
   }
 
   private mutating func failDiverged(_ own: StateAgreement.Mark, lastAgreed: Revision) {
-    var failure: ReplicaFailure = ReplicaFailure(
+    stopAsDiverged(
       "this member's state differs from the majority's at revision \(own.revision) (log index \(own.index)); they last "
         + "agreed at revision \(lastAgreed). It stops to avoid serving corrupt data")
-    failure.isDivergence = true
-    fail(failure)
   }
 
   private mutating func raiseCorruption() {

@@ -88,6 +88,7 @@ extension ReplicaCore {
     store = loaded.store
     // The recorded state hashes belong to the state that was just replaced.
     agreement = StateAgreement()
+    comparison.differsFrom = nil
     proposals.snapshotInstalled(term: metadata.term)
     // The skipped entries may have changed logins, so invalidate all tokens. Clients log in again.
     effects.auth.append(.allInvalidated)

@@ -7,15 +7,19 @@ import Raft
 
 extension ReplicaCore {
   /// Whether the next turn should follow at once: physical compaction, a postponed entry or a snapshot load is pending.
-  public var hasMaintenance: Bool { (maintenanceDue || postponed != nil || snapshots.isLoadDue) && failure == nil }
+  public var hasMaintenance: Bool {
+    (maintenanceDue || (postponed != nil && !pace.waitsForReaders) || snapshots.isLoadDue) && failure == nil
+  }
 
   mutating func startBackgroundWork() {
     snapshots.isLoadDue = snapshots.received != nil && writing == nil && longEntry == nil
     if snapshots.isDue(entries: settings.snapshotCount, now) { takeSnapshot() }
     if let job = wal.takeMaintenance() { effects.background.append(.maintenance(job)) }
+    let owed: Int = store.takeOwedMaintenance()
+    if owed > ReplicaLimits.maintenanceRecordsPerSlice { maintenanceDue = true }
     if longEntry != nil { maintenanceDue = false }
     if maintenanceDue {
-      maintenanceDue = store.runMaintenance(budget: ReplicaLimits.maintenanceRecordsPerSlice)
+      maintenanceDue = store.runMaintenance(budget: max(owed, ReplicaLimits.maintenanceRecordsPerSlice))
       // Compacted records are freed only when no reader can reach them, so publish a new root.
       if store.hasUnpublishedCompaction { (hasApplied, maintenanceDue) = (true, true) }
       if physicallyCompacted != store.compactRevision, store.isCompactionFinished { reportCompactionOnceFreed() }
