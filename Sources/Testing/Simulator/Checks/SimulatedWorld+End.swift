@@ -68,6 +68,7 @@ extension SimulatedWorld {
     try checkHistories()
     try checkMemory()
     try checkWayOutOfFullMemory()
+    try checkContradictedMember()
     report.simulatedSeconds = Double(now.nanoseconds - 1_000_000_000) / 1_000_000_000
     report.operations = clients.reduce(0) { $0 + $1.completed }
     report.leaders = checks.leaderCount

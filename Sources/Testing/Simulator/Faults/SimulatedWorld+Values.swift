@@ -20,6 +20,7 @@ extension SimulatedWorld {
       let small: MemoryBudget = MemoryBudget(bytes: Self.smallBudgetBytes)
       (budget.spillBytes, budget.spillFileBytes) = (small.spillBytes, small.spillFileBytes)
       (budget.residentBytes, budget.overflowBytes) = (small.residentBytes, small.overflowBytes)
+      budget.turnBytes = small.turnBytes
       budget.startLogBytes = position % 2 == 0 ? 8 << 10 : 1 << 20
       return budget
     }
@@ -37,6 +38,7 @@ extension SimulatedWorld {
     budget.fileBytes = pick(128, 512, 2 << 10)
     budget.startLogBytes = pick(0, 512, 1 << 20)
     (budget.spillBytes, budget.spillFileBytes) = (pick(0, 12 << 10, 1 << 30), pick(256, 8 << 10))
+    budget.turnBytes = pick(1 << 10, 16 << 10, 1 << 20)
     return budget
   }
 

@@ -35,6 +35,8 @@ public enum Scenario: String, CaseIterable, Sendable {
   case diskErrors = "disk-errors"
   /// A member falls so far behind that it needs the leader's snapshot.
   case laggingMember = "lagging-member"
+  /// Snapshots are rare, so that a returning member catches up from the log.
+  case longLogs = "long-logs"
   /// Log segments of several blocks are reused, so that some blocks keep their earlier contents.
   case reusedSegments = "reused-segments"
   case rotAndCrashes = "rot-and-crashes"
@@ -64,6 +66,9 @@ public enum Scenario: String, CaseIterable, Sendable {
     func adjust(_ change: @escaping @Sendable (inout Swarm) -> Void) { options.adjustSwarm = change }
     switch self {
     case .plain: break
+    case .longLogs:
+      options.faultyTime = .seconds(5)
+      adjust { ($0.bounds.snapshotCount, $0.bounds.quotaBytes) = (400, nil) }
     case .aimedCrashes: adjust { $0.aimedCrashOneIn = 4 }
     case .replacedLeaders:
       options.required = [.isolate, .crashLeader, .split, .pauseLeader]

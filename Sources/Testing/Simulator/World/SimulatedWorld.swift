@@ -289,7 +289,7 @@ public struct SimulatedWorld {
     now = end
   }
 
-  private mutating func handle(_ event: Event) throws {
+  mutating func handle(_ event: Event) throws {
     if let member = event.member, members[member].pausedUntil > now {
       return postpone(event, member)
     }
