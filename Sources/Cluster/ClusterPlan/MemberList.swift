@@ -30,6 +30,9 @@ public struct MemberList: Sendable, Equatable {
     /// A member's client port is its peer port minus one. Nil for a member on the loopback, which other machines can't
     /// reach.
     public var clientURL: String? { isOnLoopback ? nil : peerPort.map { "https://\(urlHost):\($0 - 1)" } }
+
+    /// The client URL by which this machine reaches the member, also one on the loopback.
+    public var probeURL: String { clientURL ?? "http://\(urlHost):\((peerPort ?? 0) - 1)" }
   }
 
   public var members: [Member]

@@ -51,6 +51,30 @@ public final class StoreMembership: Sendable {
     return MemberList(members, answeredBy: answer.header.memberID)
   }
 
+  /// What the answering member reports about itself while it has no leader, such as for whom it waits.
+  private func leaderlessErrors() async throws -> [String] {
+    let status: Etcdserverpb_StatusResponse = try await client.call(
+      "Maintenance/Status", Etcdserverpb_StatusRequest(), isSafe: true)
+    return status.leader == 0 ? status.errors.filter { $0 != "etcdserver: no leader" } : []
+  }
+
+  /// What the members of a machine's store report while they have no leader, each error after its member's name.
+  public static func leaderlessErrors(directory: String) async -> [String] {
+    func connect(_ url: String) throws -> StoreMembership {
+      try StoreMembership(endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil, timeout: .seconds(1))
+    }
+    for endpoint in (try? DataDirectory.storeEndpoints(directory)) ?? [] {
+      guard let list = try? await connect(endpoint).list() else { continue }
+      let answers: [Task<[String], any Error>] = list.members.map { member in
+        Task { try await connect(member.probeURL).leaderlessErrors().map { "\(member.name): \($0)" } }
+      }
+      var errors: [String] = []
+      for answer in answers { errors += (try? await answer.value) ?? [] }
+      return errors.sorted()
+    }
+    return []
+  }
+
   /// Requests a change once. After an error it may have been made or not.
   public func request(_ change: MemberChange) async throws {
     switch change {

@@ -3,6 +3,7 @@ import Diagnostics
 import KubeAPI
 import KubeClient
 import KubeSchema
+import Machines
 import Primitives
 
 /// `martlet status`: the cluster's verdict on one screen.
@@ -36,7 +37,12 @@ struct StatusCommand: AsyncParsableCommand {
       let client: APIClient = try APIClient(found, userAgent: "martlet-status")
       status = try await client.get(URLPath("ui", "data", "status").target([("namespace", namespace ?? "")]))
     } catch {
-      status = ["verdict": "unknown", "headlines": [Value(Self.reason(for: error))]]
+      // After a power cut the API server starts only once the store has a leader.
+      var headlines: [String] = [Self.reason(for: error)]
+      if let own = try? DataDirectory.administrator(dataDir: cluster.dataDir, kubeconfig: cluster.kubeconfig) {
+        headlines += await StoreMembership.leaderlessErrors(directory: own.directory).map { "Store member \($0)" }
+      }
+      status = ["verdict": "unknown", "headlines": Value(headlines)]
     }
     if output == .json {
       print(String(decoding: status.json, as: UTF8.self))

@@ -176,6 +176,8 @@ import Testing
     facts.members[1].error = "refused"
     expect(facts.findings, "warning StoreMemberDown", saying: "member b")
     facts.hasQuorum = false
+    let waiting = StoreFacts(members: facts.members, hasQuorum: false, errors: ["c: waits for b"])
+    expect(Array(waiting.findings.prefix(1)), "failure NoQuorum", saying: "c: waits for b")
     expect(facts.findings, "failure NoQuorum, warning StoreMemberDown", saying: "peer port")
     facts.members[2].isLearner = true
     expect(facts.findings, "failure NoQuorum, warning StoreMemberDown, warning TwoMembers", saying: "bring the members")

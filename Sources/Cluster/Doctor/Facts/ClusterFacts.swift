@@ -12,13 +12,20 @@ struct StoreFacts {
   var members: [Member]
   /// Whether a linearizable request through this machine's members has succeeded.
   var hasQuorum: Bool
+  /// What the members without a leader report, each after its name.
+  var errors: [String] = []
 
   var findings: [Finding] {
     let voters = members.filter { !$0.isLearner }
     let (answering, quorum) = (voters.count { $0.error == nil }, voters.count / 2 + 1)
     let tally = "\(answering) of \(voters.count) voting members answer, and the quorum is \(quorum)"
     var found: [Finding] = []
-    if !hasQuorum {
+    if !hasQuorum, answering >= quorum, !errors.isEmpty {
+      found.append(
+        .failure(
+          "NoQuorum", "the store has no leader: \(errors.joined(separator: "; "))",
+          remedy: "start the members that are down; the log of the member that reports this has other remedies"))
+    } else if !hasQuorum {
       found.append(
         .failure(
           "NoQuorum", "the store cannot commit writes through this machine: \(tally)",

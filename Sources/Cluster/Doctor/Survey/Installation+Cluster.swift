@@ -31,13 +31,14 @@ extension Installation {
         remedy: "start Martlet, and read the store's logs in \(directory)/logs")
     }
     let asked = await list.members.concurrentMap { member in
-      // A member's client port is its peer port minus one.
-      let url = member.clientURL ?? "http://\(member.host):\((URL(string: member.peerURL)?.port ?? 0) - 1)"
+      let url: String = member.probeURL
       var facts = StoreFacts.Member(name: member.name, url: url, isLearner: member.isLearner)
       do { _ = try await members(at: url) } catch { facts.error = ConnectionFailureText.plain("\(error)") }
       return facts
     }
-    return StoreFacts(members: asked, hasQuorum: views.contains(where: \.hasQuorum)).findings
+    var facts: StoreFacts = StoreFacts(members: asked, hasQuorum: views.contains(where: \.hasQuorum))
+    if !facts.hasQuorum { facts.errors = await StoreMembership.leaderlessErrors(directory: directory) }
+    return facts.findings
   }
 
   private func members(at url: String, isLinearizable: Bool = false) async throws -> MemberList {
