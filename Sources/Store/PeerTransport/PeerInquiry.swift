@@ -70,6 +70,16 @@ public enum PeerInquiry {
     return position
   }
 
+  /// Asks a member where its log ends; nil if it is down, is being repaired, or runs a release that doesn't say.
+  public static func logEnd(at url: String, security: PeerNetwork.Security?) async -> LogReport? {
+    guard let address = PeerAddress(url) else { return nil }
+    let request: String = "GET \(LogReport.path) HTTP/1.1\r\nHost: \(address)\r\nConnection: close\r\n\r\n"
+    guard let answer = try? await exchange(ByteBuffer(string: request), with: address, security),
+      answer.starts(with: "HTTP/1.1 200".utf8), let gap = answer.firstRange(of: "\r\n\r\n".utf8)
+    else { return nil }
+    return LogReport(text: String(decoding: answer[gap.upperBound...], as: UTF8.self))
+  }
+
   /// What listens at an address that gave no answer to a hello; nil if it doesn't speak HTTP either.
   static func diagnose(_ address: PeerAddress, _ security: PeerNetwork.Security?) async -> String? {
     // etcd's members answer this path for each other.

@@ -38,8 +38,9 @@ struct RepairCommand: AsyncParsableCommand {
   @OptionGroup var options: CtlOptions
 
   private static let majorityAdvice: String =
-    "a repair needs a running majority of the members. If too many are lost or damaged, restart a sound one once with "
-    + "--force-new-cluster, and run this command again with --peer-urls"
+    "a repair needs a running majority of the members. If too many are lost or damaged, find the best log with "
+    + "'martlet util salvage --dry-run', restart its member once with --force-new-cluster, and run this command again "
+    + "with --peer-urls"
 
   func run() async throws {
     do { try await repair() } catch let error as PersistenceError { throw StartFailure(cause: error) }

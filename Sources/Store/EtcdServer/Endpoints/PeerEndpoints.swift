@@ -66,6 +66,12 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
     case ClusterPosition.barrierPath[...] where exchange.request.method == .POST:
       let bound: NIOLoopBound<HTTP1Exchange> = NIOLoopBound(exchange, eventLoop: eventLoop)
       return front.submit(ClusterPosition.barrier(token: 0, sink: BarrierSink(front: front, exchange: bound)))
+    case LogReport.path[...] where exchange.request.method == .GET:
+      let status: ReplicaStatus = front.status
+      // A member can't become a cluster of its own before its repair is finished.
+      if status.isRepairing { return exchange.respond(.serviceUnavailable, [:], []) }
+      let report: LogReport = LogReport(front.identity, index: status.lastIndex, term: status.lastTerm)
+      return reply(exchange, .ok, "text/plain; charset=utf-8", report.text)
     case let path where path == "/raft" || path.hasPrefix("/raft/"):
       // With this status etcd quotes the text in its error.
       return reply(

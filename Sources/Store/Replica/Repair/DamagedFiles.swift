@@ -27,7 +27,7 @@ public struct DamagedFiles: Sendable {
 
   public let data: String
   public let log: String
-  private let fileSystem: any FileSystem
+  let fileSystem: any FileSystem
 
   public init(data: String, log: String, fileSystem: any FileSystem) {
     (self.data, self.log, self.fileSystem) = (data, log, fileSystem)
@@ -46,7 +46,7 @@ public struct DamagedFiles: Sendable {
   public func folderNames(of kind: Kind) -> [String] { names(in: data).filter(kind.isFolder) }
 
   /// The names in a folder; none if the folder doesn't exist.
-  private func list(_ folder: String) throws(PersistenceError) -> [String] {
+  func list(_ folder: String) throws(PersistenceError) -> [String] {
     do { return try fileSystem.list(folder) } catch {
       guard error.code == .missing else { throw error }
       return []
@@ -114,8 +114,13 @@ public struct DamagedFiles: Sendable {
   }
 
   /// Puts the files back that this repair, or one that was cut short, has put aside; does nothing if there are none.
-  /// Takes the lock for that, and releases it.
+  /// Also settles a salvage that was cut short. Takes the lock for that, and releases it.
   public func putBack() throws(PersistenceError) {
+    if try !list(LogRemains.rebuildingFolder(in: log)).isEmpty {
+      try lock()
+      defer { unlock() }
+      try finishSalvage()
+    }
     guard try fileSystem.size(note) != nil else { return }
     unlock()
     try lock()

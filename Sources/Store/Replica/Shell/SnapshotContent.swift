@@ -63,6 +63,26 @@ enum SnapshotContent {
     }
   }
 
+  /// Reads a verified snapshot file only as far as its raft section. Blocks.
+  static func metadata(_ reader: SnapshotReader) throws -> SnapshotMetadata {
+    var reader: SnapshotReader = reader
+    var raft: [UInt8] = []
+    while let piece = try reader.next() {
+      if case .section(Section.raft.rawValue, _) = piece { break }
+    }
+    while case .bytes(let bytes)? = try reader.next() { raft += bytes }
+    return try metadata(decoding: raft)
+  }
+
+  private static func metadata(decoding section: [UInt8]) throws -> SnapshotMetadata {
+    try section.withUnsafeBytes { bytes in
+      var reader = ByteReader(bytes)
+      return SnapshotMetadata(
+        index: LogIndex(try reader.read()), term: Term(try reader.read()),
+        membership: try Membership.decode(try reader.readBytes(reader.remaining)))
+    }
+  }
+
   /// Builds the state that a verified snapshot file holds. Blocks.
   ///
   /// - Parameter onGrowth: see `RecoveredReplica.open`.
@@ -104,12 +124,7 @@ enum SnapshotContent {
         }
       }
     }
-    let metadata = try raft.withUnsafeBytes { bytes in
-      var reader = ByteReader(bytes)
-      return SnapshotMetadata(
-        index: LogIndex(try reader.read()), term: Term(try reader.read()),
-        membership: try Membership.decode(try reader.readBytes(reader.remaining)))
-    }
+    let metadata = try metadata(decoding: raft)
     guard metadata.index == reader.file.index, metadata.term == reader.file.term else {
       throw damaged("the snapshot's header and its raft section disagree")
     }

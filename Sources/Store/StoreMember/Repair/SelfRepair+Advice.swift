@@ -9,18 +9,22 @@ import TransportSecurity
 
 extension SelfRepair {
   /// - Parameter lacksMajority: whether the member has just waited in vain for a majority of the others.
-  func advice(for damage: PersistenceError, lacksMajority: Bool) async -> String {
+  func advice(for damage: PersistenceError, remains: LogRemains?, lacksMajority: Bool) async -> String {
     var members: [ClusterMember] = files.lastPosition?.members ?? []
     if let (cluster, roster) = try? await PeerInquiry.ask(peerURLs, security: security, isOptional: true),
       cluster == files.owner?.cluster ?? cluster
     {
       members = roster.members
     }
-    var lastResort: String = "restore a backup"
-    if damage.isLostTail {
-      lastResort += ", or go on without the lost writes: copy \(files.data), delete "
-      lastResort += "\(WriteAheadLog.highWaterMarkPath(in: files.log)) and start the member again"
+    let salvage: String =
+      damage.isLostTail
+      ? "copy \(files.data), delete \(WriteAheadLog.highWaterMarkPath(in: files.log)) and start the member again"
+      : "run `\(utility("salvage").map(\.shellWord).joined(separator: " "))` and start the member again"
+    if let remains, remains.verdict != .incomplete, remains.isAlone || configuration.forcesNewCluster {
+      return "its own files suffice, and going on from them loses \(remains.loss): \(salvage)"
     }
+    var lastResort: String = "restore a backup"
+    if let remains { lastResort += ", or go on from entry \(remains.lastIndex) and lose \(remains.loss): \(salvage)" }
     let voters: [ClusterMember] = otherMembers(among: members).filter { !$0.isLearner }
     let endpoints: [String] = voters.compactMap(\.clientURLs.first)
     guard !endpoints.isEmpty else {
@@ -28,25 +32,36 @@ extension SelfRepair {
       return "\(lastResort); or if other members run: 'martlet util repair --data-dir \(files.data) --endpoints OTHERS'"
     }
     let own: ClusterMember? = ownMember(among: members)
-    let isNeededForMajority: Bool = voters.count == 1 && own?.isLearner == false
-    guard lacksMajority || isNeededForMajority else {
+    // A member that may not repair itself hasn't asked for a barrier.
+    let running: Int = await PeerInquiry.askAll(
+      voters.compactMap(\.peerURLs.first), security: security, timeout: configuration.replica.requestTimeout
+    ).count
+    guard lacksMajority || 2 * running <= voters.count + (own?.isLearner == false ? 1 : 0) else {
       return "to repair it while a majority runs: " + command(endpoints, own, isRemoved: own == nil)
     }
-    let waiting: String =
-      isNeededForMajority
-      ? "the other member is no majority by itself"
-      : "start a majority of the other members, and then this one again. That may be impossible because they are "
-        + "lost or damaged too"
-    return
-      "\(waiting). If no member is sound, \(lastResort). Otherwise restart the sound member that has the longest log "
-      + "once with --force-new-cluster, and then repair and start one damaged member after the other; this one with: "
-      + command(endpoints, own, isRemoved: true)
+    return LogComparison(own: remains, others: await reports(of: voters))
+      .advice(salvage: salvage, repair: command(endpoints, own, isRemoved: true))
+  }
+
+  private func reports(of voters: [ClusterMember]) async -> [LogComparison.Voter] {
+    var reports: [LogComparison.Voter] = []
+    for voter in voters {
+      var report: LogReport?
+      for url in voter.peerURLs where report == nil { report = await PeerInquiry.logEnd(at: url, security: security) }
+      let cluster: UInt64? = (files.owner ?? report?.identity)?.cluster
+      if report?.identity.member != voter.id || report?.identity.cluster != cluster { report = nil }
+      reports.append((voter.name.isEmpty ? "\(voter.id)" : voter.name, report))
+    }
+    return reports
+  }
+
+  private func utility(_ name: String) -> [String] {
+    [Executable.ownPath ?? "martlet", "util", name, "--data-dir", Disk.realPath(files.data) ?? files.data]
   }
 
   /// - Parameter isRemoved: whether the cluster will no longer list the member when the command runs.
   private func command(_ endpoints: [String], _ own: ClusterMember?, isRemoved: Bool) -> String {
-    var words: [String] = [Executable.ownPath ?? "martlet", "util", "repair"]
-    words += ["--data-dir", Disk.realPath(files.data) ?? files.data, "--endpoints", endpoints.joined(separator: ",")]
+    var words: [String] = utility("repair") + ["--endpoints", endpoints.joined(separator: ",")]
     if files.owner == nil, let own { words += ["--member", String(own.id.rawValue, radix: 16)] }
     if isRemoved { words += ["--peer-urls", (own?.peerURLs ?? configuration.ownPeerURLs).joined(separator: ",")] }
     if endpoints.contains(where: { $0.hasPrefix("https:") }) { words += tlsFlags }

@@ -19,7 +19,7 @@ struct SelfRepair {
 
   let configuration: StoreConfiguration
   let security: PeerNetwork.Security?
-  private let log: Logger
+  let log: Logger
   let files: DamagedFiles
   let history: RepairHistory
 
@@ -42,13 +42,40 @@ struct SelfRepair {
   /// Calls `open`, and once more after a repair if it meets damage.
   func repairingIfNeeded<Opened>(_ open: () async throws -> Opened) async throws -> Opened {
     do { try files.putBack() } catch { throw StartFailure(cause: error) }
-    do { return try await open() } catch {
+    let fingerprint: LogFingerprint = LogFingerprint(directory: files.log)
+    let opened: Opened
+    do { opened = try await open() } catch {
       guard let damage = error.firstCause(PersistenceError.self), damage.isDamage else { throw error }
-      do { try await repair(damage) } catch {
-        let advice: String = await advice(for: damage, lacksMajority: error is NoMajority)
-        throw StartFailure("\(damage); the member can't repair itself: \(error); \(advice)").caused(by: damage)
+      try await overcome(damage, mayBeCopy: !fingerprint.matches)
+      opened = try await open()
+    }
+    fingerprint.record()
+    return opened
+  }
+
+  /// Makes the files fit for a start, by themselves or with the peers' help.
+  private func overcome(_ damage: PersistenceError, mayBeCopy: Bool) async throws {
+    do { try files.lock() } catch { throw StartFailure("\(damage); the member can't repair itself", cause: error) }
+    defer { files.unlock() }
+    var remains: LogRemains?
+    do {
+      // A new log doesn't help against damage elsewhere.
+      if damage.path?.hasPrefix(files.log) == true { remains = try files.remains(mayBeCopy: mayBeCopy) }
+      if let remains, try await salvage(remains, after: damage) { return }
+    } catch {
+      log.warning("cannot rebuild the log from this member's own files: {error}", metadata: ["error": "\(error)"])
+      // A repair must not begin while files are half moved.
+      files.unlock()
+      do {
+        try files.putBack()
+        try files.lock()
+      } catch {
+        throw StartFailure(cause: error)
       }
-      return try await open()
+    }
+    do { try await repair(damage) } catch {
+      let advice: String = await advice(for: damage, remains: remains, lacksMajority: error is NoMajority)
+      throw StartFailure("\(damage); the member can't repair itself: \(error); \(advice)").caused(by: damage)
     }
   }
 
@@ -62,6 +89,8 @@ struct SelfRepair {
       guard files.folderNames(of: .diverged).count < Self.divergedFolders else {
         throw StartFailure("\(files.data) has \(Self.divergedFolders) diverged-N folders already")
       }
+      try files.lock()
+      defer { files.unlock() }
       let kept: [String] = try await repair(PersistenceError(.corrupt, failure.description), as: .diverged)
       return "its files \(warning), and are kept in \(kept.joined(separator: " and ")); at its next start the member "
         + "gets the majority's state"
@@ -79,10 +108,16 @@ struct SelfRepair {
     guard !urls.isEmpty else { throw StartFailure("it knows no other member") }
     log.error(
       "this member's files are damaged; asking its peers for a repair: {error}", metadata: ["error": "\(damage)"])
-    // The barrier is valid only if the member has been down since before the barrier was requested.
-    try files.lock()
-    defer { files.unlock() }
-    var barrier: ClusterPosition = try await barrier(from: urls)
+    return try putAside(damage, as: kind, until: await barrier(from: urls))
+  }
+
+  /// Puts the files aside, so that the member starts empty and catches up to `barrier`. The barrier is valid only if the
+  /// caller has held the lock since before it was requested.
+  @discardableResult
+  func putAside(_ damage: PersistenceError, as kind: DamagedFiles.Kind, until barrier: ClusterPosition) throws
+    -> [String]
+  {
+    var barrier: ClusterPosition = barrier
     guard let own = ownMember(among: barrier.members) else {
       throw StartFailure("the cluster doesn't list this member")
     }
@@ -114,16 +149,19 @@ struct SelfRepair {
     return known + configuration.otherPeerURLs.filter { !known.contains($0) }
   }
 
-  private func barrier(from urls: [String]) async throws -> ClusterPosition {
+  /// - Parameter isRepeated: whether to keep asking peers that are down or have no majority.
+  func barrier(from urls: [String], isRepeated: Bool = true) async throws -> ClusterPosition {
     let admission: PeerNetwork.Admission? = StoreGuard(configuration.security, log: log)?.peerAdmission
     let deadline: ContinuousClock.Instant = .now + Self.timeout
+    let timeout: Duration =
+      isRepeated ? configuration.replica.requestTimeout * 2 : configuration.replica.electionTimeout * 3
     while true {
       var reasons: [String] = []
       var mayChange: Bool = false
       for url in urls {
         do {
           let barrier: ClusterPosition? = try await PeerInquiry.barrier(
-            at: url, security: security, admission: admission, timeout: configuration.replica.requestTimeout * 2)
+            at: url, security: security, admission: admission, timeout: timeout)
           if let barrier, barrier.identity.cluster == (files.owner ?? barrier.identity).cluster { return barrier }
           reasons.append("\(url): \(barrier == nil ? "its release is too old" : "it is in another cluster")")
         } catch {
@@ -131,7 +169,7 @@ struct SelfRepair {
           reasons.append("\(url): \(error)")
         }
       }
-      guard mayChange, ContinuousClock.now < deadline else {
+      guard mayChange, isRepeated, ContinuousClock.now < deadline else {
         let text: String = "no peer can help, and nothing was changed (\(reasons.joined(separator: "; ")))"
         throw mayChange ? NoMajority(description: text) : StartFailure(text)
       }

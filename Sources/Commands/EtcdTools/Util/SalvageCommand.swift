@@ -1,0 +1,48 @@
+import ArgumentParser
+import Persistence
+import Primitives
+import Replica
+import StoreMember
+
+/// `martlet util salvage`: an operator gives up the entries that a damaged log has lost.
+struct SalvageCommand: ParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "salvage",
+    abstract: "Cut the damaged WAL of a stopped member back to its last usable entry.",
+    discussion: """
+      This gives up acknowledged writes, so use it only if no other member has them. The old segments are moved into \
+      damaged-N, in the WAL's directory. Does nothing if the WAL is intact.
+
+        martlet util salvage --data-dir m1.martlet --dry-run
+      """)
+
+  @Option(help: "The member's data directory.")
+  var dataDir: String
+
+  @Flag(help: "Only print the last usable entry, and what would be lost.")
+  var dryRun: Bool = false
+
+  func run() throws {
+    do { try salvage() } catch { throw StartFailure("cannot salvage \(dataDir)", cause: error) }
+  }
+
+  private func salvage() throws {
+    let (log, fileSystem): (String, LinuxFileSystem) = (try StoreLogPlace.directory(of: dataDir), LinuxFileSystem())
+    // Locking would create a folder that is missing.
+    _ = try fileSystem.list(log)
+    let files: DamagedFiles = DamagedFiles(data: dataDir, log: log, fileSystem: fileSystem)
+    try files.putBack()
+    let inspection: LogInspection? = try? LogInspection.run(log, fileSystem: fileSystem) { _ in }
+    try files.lock()
+    defer { files.unlock() }
+    let remains: LogRemains = try files.remains(mayBeCopy: false)
+    print("the log is usable through entry \(remains.lastIndex) of term \(remains.lastTerm)")
+    if let inspection, inspection.problems.isEmpty, inspection.summary.segments > 0,
+      remains.writtenIndex == remains.lastIndex
+    {
+      return print("it is intact: there is nothing to salvage")
+    }
+    print("going on from there loses \(remains.loss)")
+    if !dryRun { print("rebuilt the log; its old segments are in \(try files.salvage(remains))") }
+  }
+}

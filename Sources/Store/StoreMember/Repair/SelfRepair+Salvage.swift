@@ -1,0 +1,40 @@
+import Logging
+import Persistence
+import Primitives
+import Replica
+
+// A member goes on from its own files if their damage cost no data, or if they are a copy of a running member.
+
+extension SelfRepair {
+  /// Rebuilds the log, if that takes no decision of an operator. The caller holds the lock.
+  ///
+  /// - Returns: whether the member can start now.
+  func salvage(_ remains: LogRemains, after damage: PersistenceError) async throws -> Bool {
+    let hasPeers: Bool = !remains.isAlone && !configuration.forcesNewCluster
+    // Each warning precedes the change, so that a crash can't suppress it.
+    switch remains.verdict {
+    case .incomplete: return false
+    case .complete:
+      guard hasPeers ? refusal == nil : configuration.replica.repairsItself else { return false }
+      log.warning(
+        "rebuilding the damaged log from this member's own files, which loses {loss}; check the disk: {error}",
+        metadata: ["loss": "\(remains.loss)", "error": "\(damage)"])
+    case .copied:
+      // The original may have voted and acknowledged more than the copy shows, which only a barrier makes up for.
+      // The peers are asked only once, because they may all be such copies.
+      if hasPeers, refusal == nil, let barrier = try? await barrier(from: peerURLs, isRepeated: false) {
+        try putAside(damage, as: .damaged, until: barrier)
+        return true
+      }
+      log.warning(
+        """
+        the files look like a copy of a running member, and are used through entry {index}. Writes that were \
+        acknowledged after that are lost, unless another member has them: the original had reached entry {written}
+        """, metadata: ["index": "\(remains.lastIndex)", "written": "\(remains.writtenIndex)"])
+    }
+    let kept: String = try files.salvage(remains, isInDoubt: hasPeers && remains.verdict == .copied)
+    if remains.verdict == .complete { try? history.record(damage) }
+    log.info("rebuilt the log; its old segments are in {kept}", metadata: ["kept": "\(kept)"])
+    return true
+  }
+}
