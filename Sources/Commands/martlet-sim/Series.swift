@@ -40,6 +40,7 @@ struct Series {
       \(total.faults) faults (\(rounded(Double(total.faults) / seconds)) a second): \(total.crashes) crashes, \
       \(total.pauses) pauses, \(total.partitions) partitions, \(total.diskFaults) disk faults, \
       \(total.membersLost) members lost, \(total.repairs) repaired, \(total.damagedFiles) files replaced, \
+      \(total.salvages) logs salvaged, \(total.unevenCopies) uneven copies, \
       \(total.doubtfulTails) tails dropped, \(total.transfers) transfers
       \(total.leaders) elections won, \(total.truncations) truncations, \(total.snapshots) snapshots, \
       \(total.snapshotsInstalled) installed, \(total.membershipChanges) membership changes, \

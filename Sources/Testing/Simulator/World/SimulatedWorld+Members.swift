@@ -27,6 +27,7 @@ extension SimulatedWorld {
         budget: memoryBudget(of: position))
     } catch {
       if members[position].isDamaged, error.firstCause(PersistenceError.self)?.isDamage == true {
+        if salvage(position) { return }
         return replacesDamagedMembers ? lose(position, because: "\(error)") : try askForRepair(position)
       }
       guard members[position].mayFail, !isHealed || members[position].disk.capacity != .max else {

@@ -146,6 +146,7 @@ public struct SimulatedWorld {
     case changeMembers(Swarm.Fault)
     case jointMembership
     case backup
+    indirect case copy(FileCopy)
     case archive(member: Int, life: Int)
   }
 
@@ -366,6 +367,9 @@ public struct SimulatedWorld {
       if !isHealed { try requestJointMembership() }
     case .backup:
       try takeBackup()
+      for _ in 0..<3 { try beginCopy() }
+    case .copy(let copy):
+      try continueCopy(copy)
     case .archive(let member, let life):
       if isAlive(member, life) { try archiveStep(member) }
     }

@@ -65,6 +65,9 @@ public struct SimulationReport: Sendable {
   public var damagedFiles: Int = 0
   /// Starts that dropped a torn or damaged write.
   public var doubtfulTails: Int = 0
+  /// Damaged logs that were rebuilt without a peer, and copies of running members that needed rebuilding.
+  public var salvages: Int = 0
+  public var unevenCopies: Int = 0
   /// Members added, promoted and removed.
   public var membershipChanges = 0
   /// Terms that had a leader.
@@ -101,6 +104,7 @@ extension SimulationReport {
       \.transfers, \.snapshots, \.snapshotsInstalled, \.truncations,
       \.compactions, \.watchStreams, \.watchEvents, \.operations, \.failed, \.unknown,
       \.undecided, \.valueReads, \.repairs, \.damagedFiles, \.doubtfulTails, \.archivedFiles, \.restores,
+      \.salvages, \.unevenCopies,
     ]
   }
 
