@@ -17,6 +17,10 @@ public final class EventRecorder: Sendable {
   /// kube-apiserver refuses an event with a longer message, or with a longer name of who reports it.
   private static let messageBytes = 1_024
   private static let instanceBytes = 128
+  /// The events that may wait for objects of one kind. Most controllers share a recorder, and the flood of one, such as
+  /// a new leader's retries of refused pods, must not displace the events of the others.
+  private static let mostWaitingPerKind: Int = 1_000
+  private static let mostWaiting: Int = 4 * mostWaitingPerKind
   /// What was done, by the reason, where Kubernetes has a word for that. Otherwise the reason stands for it.
   private static let actions = ["Scheduled": "Binding", "FailedScheduling": "Scheduling", "Preempted": "Preempting"]
 
@@ -26,6 +30,8 @@ public final class EventRecorder: Sendable {
   private let log: Logger
   private let correlator = Mutex(EventCorrelator())
   private let pending: AsyncStream<@Sendable () async -> Void>.Continuation
+  /// The number of events in `pending`, by the kind of their object.
+  private let waiting: Mutex<[String: Int]> = Mutex([:])
 
   public convenience init(
     client: APIClient, component: String, host: String = "", log: Logger
@@ -43,8 +49,7 @@ public final class EventRecorder: Sendable {
     self.host = host
     self.log = log
     // One writer, in order; a flood loses the newest.
-    let (stream, continuation) = AsyncStream.makeStream(
-      of: (@Sendable () async -> Void).self, bufferingPolicy: .bufferingOldest(1000))
+    let (stream, continuation) = AsyncStream.makeStream(of: (@Sendable () async -> Void).self)
     pending = continuation
     Task { await onEventLoops { for await write in stream { await write() } } }
   }
@@ -58,7 +63,18 @@ public final class EventRecorder: Sendable {
     annotations: [String: String] = [:]
   ) {
     let now = Timestamp.now
+    let objectKind: String = object["kind"].string ?? ""
+    let hasRoom: Bool = waiting.withLock { counts in
+      let count: Int = counts[objectKind] ?? 0
+      guard count < Self.mostWaitingPerKind, counts.values.reduce(0, +) < Self.mostWaiting else { return false }
+      counts[objectKind] = count + 1
+      return true
+    }
+    guard hasRoom else { return }
     pending.yield { [weak self] in
+      self?.waiting.withLock { counts in
+        if let count: Int = counts.removeValue(forKey: objectKind), count > 1 { counts[objectKind] = count - 1 }
+      }
       await self?.write(object, kind, reason, message, field, annotations, now)
     }
   }

@@ -36,6 +36,17 @@ extension LaggingControllerTests {
     return found.filter { $0 != "end" }
   }
 
+  @Test func `a flood of events about one kind displaces none about another`() async throws {
+    try await withContext { context, _ in
+      for (kind, count) in [("Node", 5_000), ("PersistentVolume", 1)] {
+        let object: Value = ["kind": Value(kind), "metadata": ["name": "a", "uid": Value(kind)]]
+        for _ in 0..<count { context.events.record(object, .normal("Seen", kind)) }
+      }
+      let written: [String] = try await messages(context)
+      #expect(written == ["Node", "PersistentVolume"])
+    }
+  }
+
   @Test func `makes an ephemeral claim once, none for a deleted pod, and reports a foreign one`() async throws {
     try await withContext { context, api in
       for name in ["live", "deleted"] {
