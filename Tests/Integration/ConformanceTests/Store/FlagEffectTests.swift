@@ -130,6 +130,14 @@ extension StoreConformance {
         }
         #expect(lasts == [true, false])
       }
+
+      // As with etcd, a TLS port that also serves HTTP takes PINGs at any rate. The short one ends the connection.
+      let pings: [UInt8] = (1...8).flatMap { Self.frame(type: 6, Array("ping no\($0)".utf8)) }
+      let bytes: [UInt8] = Self.preface + pings + Self.frame(type: 6, [0])
+      let escaped: String = bytes.map { "\\" + String($0, radix: 8) }.joined()
+      let client: String = "openssl s_client -quiet -alpn h2 -connect 127.0.0.1:\(cluster.members[0].clientPort)"
+      let answer = try Program(path: "/bin/sh").run(["-c", "printf '\(escaped)' | \(client) | tr -cd '[:print:]'"])
+      #expect(answer.output.contains("ping no8"))
     }
 
     @Test(.needs("openssl")) func certificatesOfCallers() throws {
