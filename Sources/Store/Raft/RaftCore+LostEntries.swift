@@ -156,6 +156,7 @@ extension RaftCore {
     if !isInContact(with: sender), otherVoters.contains(sender), tally(own: true, { isInContact(with: $0.id) }) != .won
     {
       doubt?.waitedTicks = 0
+      if role == .preCandidate, !isPromotable { becomeFollower(term: term, leader: nil) }
     }
     doubt?.contacts[sender] = ticks
   }

@@ -51,7 +51,7 @@ import Testing
     "\(deposed); crash 1; restart 1; restart-damaged 2 losing=1; waits 1 2",
     // Intact voters that leave no quorum to the others.
     "\(four); restart-damaged 2 losing=1; restart 3 4; elects 2 3 4; has 2",
-    "\(four); restart-damaged 2 losing=1 mixed=yes; restart 3 4; waits 2 3 4",
+    "\(four); restart-damaged 2 losing=1 releases=2; restart 3 4; waits 2 3 4",
     "\(five); restart-damaged 2 3 losing=1; restart 4 5; waits 2 3 4 5; restart 1; elects 1 2 3 4 5; has 5",
     "\(five); restart-damaged 2 losing=1; restart-empty 3 barrier=2; restart 4 5; waits 2 3 4 5",
     // The timeout is for torn writes only.
@@ -64,7 +64,8 @@ import Testing
     "\(five); restart-torn 2 3 timeout=200; waits 2 3; waits 2 3; restart 4; waits 2 3 4; elects 2 3 4",
     // The best log that is present wins, unless its member leaves.
     "\(five); restart-torn 2 3 losing=1 timeout=200; restart 1 5; waits 1 2 3 5; elects 1 2 3 5; has 5",
-    "\(five); restart-torn 2 3 losing=1 timeout=200; restart 1 5; waits 1 2 3 5; crash 1; waits 2 3 5; elects 2 3 5",
+    "cluster 1 2 3 4 5; campaign 1; stabilize; propose 1 x; stabilize 1; drop; crash 1 2 3 4 5; "
+      + "restart-torn 2 3 timeout=200; restart 1 5; waits 1 2 3 5; crash 1; waits 2 3 5; elects 2 3 5",
   ]
 
   @Test(arguments: stories) func aMemberWaitsOnlyWithoutAProof(story: String) throws {

@@ -107,7 +107,7 @@ final class TranscriptWorld {
         member.disk.entries.removeLast(command.integer("losing") ?? 0)
         cluster.settings.tornWriteTicks = command.integer("timeout")
         cluster.start(member) { ($0.doubtTerm, $0.isTorn) = ($0.hardState.term, command.name == "restart-torn") }
-        member.core?.peersShareRelease = !command.has("mixed")
+        member.core?.peersShareRelease = command.integer("releases") ?? 1 == 1
       }
     case "restart-empty":
       for member in try members(command) {
