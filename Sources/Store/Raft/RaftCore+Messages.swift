@@ -95,7 +95,8 @@ extension RaftCore {
     switch role {
     case .leader: return false
     case .follower:
-      if leader != from { setLeader(from) }
+      // A majority that has lost its votes may elect a second leader in a term. Following both would mix their logs.
+      if leader == nil { setLeader(from) } else if leader != from { return false }
     case .preCandidate, .candidate: becomeFollower(term: term, leader: from)
     }
     electionElapsed = 0

@@ -55,7 +55,7 @@ extension RaftCore {
     guard offeredTerm >= term else { return false }
     if offeredTerm > term {
       becomeFollower(term: offeredTerm, leader: sender)
-    } else if role == .leader {
+    } else if role == .leader || (leader ?? sender) != sender {
       return false
     } else if role != .follower || leader != sender {
       becomeFollower(term: term, leader: sender)

@@ -62,6 +62,13 @@ import Testing
     #expect(core.commit == LogIndex(4))
   }
 
+  @Test mutating func aSecondLeaderOfTheTermGetsNoAnswer() {
+    core.receive(
+      Message(from: NodeID(3), to: NodeID(2), term: Term(2), body: .heartbeat(.init(commit: .zero, round: 1))))
+    let sent: [Message] = core.takeReady().messages
+    #expect(sent.isEmpty && core.leader == NodeID(1))
+  }
+
   @Test mutating func aBacklogIsAcknowledgedOnceItIsApplied() {
     append(20, after: 5, commit: 100)
     expect(accepted: nil)
