@@ -69,7 +69,7 @@ import Testing
     }
   }
 
-  @Test func aNewSegmentShowsAGarbledSector() throws {
+  @Test func anUnusedSegmentShowsAGarbledSector() throws {
     let sample = try Sample(kibibytes: 72)
     for sector in [512..<1024, 1536..<2048] {
       for (byte, expected) in [(UInt8(0), "torn"), (9, "damaged")] {

@@ -53,6 +53,8 @@ extension SimulatedWorld {
 
   private mutating func begin(_ drawn: LastingFaults) throws {
     var faults: LastingFaults = drawn
+    let tearsWrites: Bool = faults.majority.count < present.count && options.hasFaults && random.oneIn(4)
+    if tearsWrites, random.oneIn(2) { faults.powerOffOthers(among: present) }
     faults.fitSlowDisk(toWindowOf: swarm.bounds.raft)
     faults.cuts += blocked.sorted { $0.key < $1.key }.flatMap(\.value)
       .filter { !drawn.majority.contains($0.from) || !drawn.majority.contains($0.to) }
@@ -63,7 +65,7 @@ extension SimulatedWorld {
     for member in faults.majority { try heal(member) }
     // A member must get ready under these faults too.
     if faults.majority.count < present.count, random.oneIn(4) { kill(faults.majority[0]) }
-    if faults.majority.count < present.count, options.hasFaults, random.oneIn(4) { tearWrites(among: faults.majority) }
+    if tearsWrites { tearWrites(among: faults.majority) }
   }
 
   private mutating func awaitProgress() throws {

@@ -56,6 +56,11 @@ struct LastingFaults {
     }
   }
 
+  /// The members outside the majority stay down.
+  mutating func powerOffOthers(among all: [Int]) {
+    for member in all where !majority.contains(member) { machines[member] = Machine(isDown: true) }
+  }
+
   /// A follower takes one window of entries for each sync. With a seed's tiny window and a slow disk, that is less than
   /// the clients write, and all their requests time out. Tiny segments add a sync to every few batches. The
   /// product's windows and segments hold megabytes.
