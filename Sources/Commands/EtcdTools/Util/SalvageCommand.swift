@@ -43,6 +43,9 @@ struct SalvageCommand: ParsableCommand {
       return print("it is intact: there is nothing to salvage")
     }
     print("going on from there loses \(remains.loss)")
+    if !remains.isAlone, remains.verdict != .complete {
+      print("the member then votes as if it had lost nothing, so another member's copy of those entries may go too")
+    }
     if !dryRun { print("rebuilt the log; its old segments are in \(try files.salvage(remains))") }
   }
 }

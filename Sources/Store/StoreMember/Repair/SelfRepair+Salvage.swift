@@ -9,7 +9,9 @@ extension SelfRepair {
   /// Rebuilds the log, if that takes no decision of an operator. The caller holds the lock.
   ///
   /// - Returns: whether the member can start now.
-  func salvage(_ remains: LogRemains, after damage: PersistenceError) async throws -> Bool {
+  func salvage(_ remains: LogRemains, of origin: LogFingerprint.Origin, after damage: PersistenceError) async throws
+    -> Bool
+  {
     let hasPeers: Bool = !remains.isAlone && !configuration.forcesNewCluster
     // Each warning precedes the change, so that a crash can't suppress it.
     switch remains.verdict {
@@ -20,7 +22,9 @@ extension SelfRepair {
         "rebuilding the damaged log from this member's own files, which loses {loss}; check the disk: {error}",
         metadata: ["loss": "\(remains.loss)", "error": "\(damage)"])
     case .copied:
-      // The original may have voted and acknowledged more than the copy shows, which only a barrier makes up for.
+      // The original may have voted and acknowledged more than these files show, which only a barrier makes up for. To
+      // vote without one is a risk that an operator has taken by putting a copy in place, so that must be certain.
+      guard !hasPeers || origin == .copy else { return false }
       // The peers are asked only once, because they may all be such copies.
       if hasPeers, refusal == nil, let barrier = try? await barrier(from: peerURLs, isRepeated: false) {
         try putAside(damage, as: .damaged, until: barrier)

@@ -46,7 +46,7 @@ struct SelfRepair {
     let opened: Opened
     do { opened = try await open() } catch {
       guard let damage = error.firstCause(PersistenceError.self), damage.isDamage else { throw error }
-      try await overcome(damage, mayBeCopy: !fingerprint.matches)
+      try await overcome(damage, origin: fingerprint.origin)
       opened = try await open()
     }
     fingerprint.record()
@@ -54,14 +54,14 @@ struct SelfRepair {
   }
 
   /// Makes the files fit for a start, by themselves or with the peers' help.
-  private func overcome(_ damage: PersistenceError, mayBeCopy: Bool) async throws {
+  private func overcome(_ damage: PersistenceError, origin: LogFingerprint.Origin) async throws {
     do { try files.lock() } catch { throw StartFailure("\(damage); the member can't repair itself", cause: error) }
     defer { files.unlock() }
     var remains: LogRemains?
     do {
       // A new log doesn't help against damage elsewhere.
-      if damage.path?.hasPrefix(files.log) == true { remains = try files.remains(mayBeCopy: mayBeCopy) }
-      if let remains, try await salvage(remains, after: damage) { return }
+      if damage.path?.hasPrefix(files.log) == true { remains = try files.remains(mayBeCopy: origin != .original) }
+      if let remains, try await salvage(remains, of: origin, after: damage) { return }
     } catch {
       log.warning("cannot rebuild the log from this member's own files: {error}", metadata: ["error": "\(error)"])
       // A repair must not begin while files are half moved.
