@@ -29,6 +29,7 @@ extension SimulatedWorld {
     guard !sound.isEmpty else { return }
     let member: Int = sound[Int(random.below(UInt64(sound.count)))]
     guard let status = members[member].running?.status, let snapshot = newestSnapshot(of: member) else { return }
+    try damageImages(of: member)
     var paths: [String] = []
     for path in members[member].disk.paths where !path.contains("damaged-") && !path.hasSuffix(".values") {
       paths.insert(path, at: Int(random.below(UInt64(paths.count + 1))))

@@ -31,11 +31,24 @@ extension SimulatedWorld {
     return !isDiskFull
   }
 
-  /// Salvages an image of a log that recovery refuses.
+  /// Flips a bit in each of some images of a sound member's log. Damage to the member itself is rare, and mostly costs
+  /// entries.
+  mutating func damageImages(of position: Int) throws {
+    let (sound, markPath) = (members[position].disk.durableImage(), WriteAheadLog.highWaterMarkPath(in: "/data/wal"))
+    sound.overwrite(markPath, with: members[position].disk.contents(of: markPath) ?? [])
+    let before: RecoveredLog = try log(of: position, on: sound.durableImage())
+    guard let last = before.lastBatch else { return }
+    for _ in 0..<3 {
+      let image: SimulatedDisk = sound.durableImage()
+      image.flipBit(last.path, at: Int(random.below(last.offset + 16)))
+      try checkRemains(of: position, on: image, before: [before])
+    }
+  }
+
+  /// Salvages an image of a damaged log.
   ///
   /// - Parameter before: the states that the log may have had before the damage, the oldest first.
-  func checkRemains(of position: Int, before: [RecoveredLog]) throws {
-    let image: SimulatedDisk = members[position].disk.durableImage()
+  mutating func checkRemains(of position: Int, on image: SimulatedDisk, before: [RecoveredLog]) throws {
     let files: DamagedFiles = DamagedFiles(data: "/data", log: "/data/wal", fileSystem: image)
     guard let remains = try? files.remains(mayBeCopy: false) else { return }
     try files.salvage(remains, settings: salvageSettings)
@@ -45,6 +58,9 @@ extension SimulatedWorld {
     }
     try checkCommittedEntries(of: after, against: before[0], position)
     guard remains.verdict == .complete else { return }
+    report.salvages += 1
+    // The only voter needs no votes, and warns of a last write that it can't know about.
+    if remains.isAlone, !remains.isEndKnown || after.entries == before[0].entries { return }
     for log in before where (after.hardState.term, after.hardState.vote) == (log.hardState.term, log.hardState.vote) {
       if after.entries == log.entries, after.doubtTerm == log.doubtTerm { return }
     }

@@ -115,7 +115,7 @@ extension SimulatedWorld {
   private mutating func checkDetection(_ position: Int, before: [RecoveredLog]) throws {
     // The member notices a log without segments by its file `has-run`.
     guard let after = try? recoverLog(of: position), !after.isNew else {
-      return try checkRemains(of: position, before: before)
+      return try checkRemains(of: position, on: members[position].disk.durableImage(), before: before)
     }
     for log in before where (after.hardState.term, after.hardState.vote) == (log.hardState.term, log.hardState.vote) {
       if after.entries == log.entries, after.lastIndex == log.lastIndex, after.lastTerm == log.lastTerm { return }
