@@ -1,8 +1,9 @@
 """Damages each file of a stopped member in every way, and checks that no acknowledged write is lost silently.
 
 Each block in turn gets a flipped bit, zeros and a read error, and each file is truncated, emptied, deleted and rolled back.
-The outcome must be a start with all data, a repair, or a refusal that names the file or its folder. With three members, the
-third has missed the last writes, and the only other copy of them returns last.
+The member must start with all data and without a peer's help, unless the harm hits an entry behind its newest snapshot. A lone member
+must then refuse and name the file or its folder, and its advice must keep every write before the harm. One of three members must be
+repaired, although the third has missed the last writes, and the only other copy of them returns last.
 
 Of a small store, every written block is damaged. A second sweep, of a store with two segments, takes every Nth block, and those
 at the end of each file's data.
@@ -11,7 +12,9 @@ at the end of each file's data.
 import argparse
 import base64
 import os
+import re
 import shutil
+import struct
 import subprocess
 import sys
 import tempfile
@@ -41,9 +44,9 @@ class SweptMember:
         self.client, self.peer = f"127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
         self.cluster, self.process = "", None
 
-    def start(self, **environment):
+    def start(self, *extra, **environment):
         flags = member_flags(self.name, self.data, f"http://{self.client}", self.peer, self.cluster)
-        self.process = start_process([self.program, "store", *flags, *FAST], self.log, env=os.environ | environment)
+        self.process = start_process([self.program, "store", *flags, *FAST, *extra], self.log, env=os.environ | environment)
 
     def put(self, key, value):
         call_gateway(self.client, "kv/put", {"key": encoded(key.encode()), "value": encoded(value)}, 10)
@@ -64,9 +67,9 @@ class SweptMember:
     def save(self, suffix):
         shutil.copytree(self.data, self.copy(suffix))
 
-    def put_back(self):
+    def put_back(self, suffix="saved"):
         shutil.rmtree(self.data)
-        shutil.copytree(self.copy("saved"), self.data)
+        shutil.copytree(self.copy(suffix), self.data)
 
 
 def fill(members, large_values):
@@ -137,13 +140,59 @@ def inflict(victim, name, harm, offset, library):
     return {}
 
 
-def may_refuse(victim, name, harm, offset):
-    """A lone member needs no single file but its segments, and no block of those that it hasn't written."""
-    block = (victim.copy("saved") / name).read_bytes()[offset // BLOCK * BLOCK:][:BLOCK]
-    return name.suffix == ".wal" and (any(block) or harm not in ("bit", "zeros", "read error"))
+def varint(data, place):
+    """Returns the number, and the place behind it."""
+    end = next(at for at in range(place, len(data)) if data[at] < 128) + 1
+    return sum((byte & 127) << 7 * step for step, byte in enumerate(data[place:end])), end
 
 
-def judge(members, environment, name, written, is_refusal_allowed):
+def batches(folder) -> Iterator[tuple[Path, slice, int, bool]]:
+    """Yields each batch's file, its bytes, its last index (0 without entries), and whether it records the vote. See WAL.md."""
+    for path in sorted(folder.glob("wal/*.wal")):
+        data, offset = path.read_bytes(), 128
+        while data[offset + 14:offset + 15] == b"\xb5" and data[offset + 4:offset + 8] != b"END\n":
+            length, flags = struct.unpack_from("<I3xB", data, offset + 8)
+            if flags & ~6:
+                raise Failure(f"the batch at {offset} of {path} is compressed or has a base")
+            place = offset + 16
+            if flags & 2:
+                place = varint(data, varint(data, place)[1] + (8 if flags & 4 else 0))[1]
+            count, place = varint(data, place)
+            yield path.relative_to(folder), slice(offset, offset + length), count and varint(data, place)[0] + count - 1, bool(flags & 2)
+            offset += (length + 7) // 8 * 8
+
+
+def cost(victim, name, harm, offset, is_alone):
+    """The number of keys from the first harmed batch that the member needs; None if it needs none of the harmed bytes."""
+    saved, path = victim.copy("saved"), victim.data / name
+    snapshot = max(int(file.name[:16], 16) for file in saved.glob("snap/*.snapshot"))
+    sound = {file.relative_to(saved): file.read_bytes() for file in saved.glob("wal/*.wal")}
+    left = bytearray(path.read_bytes() if path.exists() else b"")
+    if harm == "read error":
+        left[offset // BLOCK * BLOCK:offset // BLOCK * BLOCK + BLOCK] = bytes(BLOCK)
+    log = list(batches(saved))
+    last_vote = max(number for number, batch in enumerate(log) if batch[3])
+    last_covered = max(number for number, batch in enumerate(log) if 0 < batch[2] <= snapshot)
+    for number, (file, part, index, _) in enumerate(log):
+        # A member with peers can't know that a lost batch held no vote, or replaced no entries.
+        is_needed = index > snapshot if is_alone else number >= min(last_vote, last_covered + 1)
+        if is_needed and file == name and left[part] != sound[name][part]:
+            return sum(len(re.findall(rb"k-(?:early|late|large)-", sound[later[0]][later[1]])) for later in log[number:])
+    return None
+
+
+def follow_advice(victim, environment):
+    advice = victim.log.read_text().splitlines()[-1]
+    if mark := re.search(r"delete (\S+) and start", advice):
+        Path(mark[1]).unlink()
+    elif not (command := re.search(r"run `(.*?)`", advice)):
+        raise Failure(f"no way to go on: {advice}")
+    elif subprocess.run(["sh", "-c", command[1]], env=os.environ | environment, stdout=subprocess.DEVNULL, check=False).returncode:
+        raise Failure(f"the advised command fails: {advice}")
+    victim.start(**environment)
+
+
+def judge(members, environment, name, written, lost):
     """Starts the damaged member, and returns the outcome."""
     victim, others = members[0], members[1:]
     victim.start(**environment)
@@ -158,10 +207,13 @@ def judge(members, environment, name, written, is_refusal_allowed):
         return victim.keys() is not None and "start"
 
     outcome = wait_until(lambda: f"a sign of {victim.name}: {victim.log.read_text()}", first_sign, 30, interval=0.02)
+    if outcome != "start" and lost is None:
+        raise Failure(f"a {outcome}, although the member has all its data: {victim.log.read_text()}")
     if outcome == "refusal":
-        if not is_refusal_allowed or victim.process.returncode != 1 or str((victim.data / name).parent) not in victim.log.read_text():
+        if others or victim.process.returncode != 1 or str((victim.data / name).parent) not in victim.log.read_text():
             raise Failure(f"a refusal without a cause, or without need: {victim.log.read_text()}")
-        return outcome
+        follow_advice(victim, environment)
+        written -= lost
     for holder in others[:1]:
         holder.start()
     for member in members:
@@ -191,7 +243,7 @@ def sweep(program, count, stride, is_small):
                     member.put_back()
                 environment = inflict(members[0], name, harm, offset, library)
                 try:
-                    outcomes[judge(members, environment, name, written, count == 1 and may_refuse(members[0], name, harm, offset))] += 1
+                    outcomes[judge(members, environment, name, written, cost(members[0], name, harm, offset, count == 1))] += 1
                 except Failure as failure:
                     outcomes["failure"] += 1
                     print(f"FAILED: {harm} in {name} at {offset}: {failure}", flush=True)
@@ -207,6 +259,7 @@ if __name__ == "__main__":
     parser.add_argument("--program", type=Path, default=default_program(), help=DEFAULT_PROGRAM_HELP)
     parser.add_argument("--members", type=int, nargs="+", choices=(1, 3), default=[1, 3], help="the sizes of the clusters")
     parser.add_argument("--stride", type=int, default=128, help="damage every Nth block of large values and unwritten space; 1 for all")
+    parser.add_argument("--stores", nargs="+", choices=("small", "large"), default=["small", "large"], help="the stores to sweep")
     options = parser.parse_args()
-    results = [sweep(options.program, size, options.stride, is_small) for is_small in (True, False) for size in options.members]
+    results = [sweep(options.program, size, options.stride, store == "small") for store in options.stores for size in options.members]
     sys.exit(0 if all(results) else 1)
