@@ -39,7 +39,7 @@ public import Primitives
 // If A never returns, nothing can be proved. After damage, B and C then wait for an operator. But a tail that looks
 // exactly like a torn write was almost certainly never acknowledged, so B waits only for `Settings.tornWriteTicks`, and
 // then takes the best log of the voters that have reported. This is the one rule without a proof. B stays in doubt until
-// rule 1 applies, so no other member's proof relies on it.
+// rule 1 applies, so it counts as intact for nobody. But rule 1 then ends the other members' doubts too.
 //
 // Source: Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", 2018.
 
