@@ -128,6 +128,16 @@ import Testing
     #expect(outcomes == ["copied 9", "incomplete 9", "incomplete 9"])
   }
 
+  @Test func aCopyMayEndInATailThatItsOriginalHadDropped() throws {
+    let history = try History()
+    let (disk, last) = (history.harness.disk, history.places[11])
+    disk.flipBit(last.path, at: last.bytes.lowerBound + 50)
+    disk.overwrite(LogHarness.markPath, with: history.files[10][LogHarness.markPath]!)
+    _ = try history.harness.reopened()
+    disk.overwrite(LogHarness.markPath, with: history.files[11][LogHarness.markPath]!)
+    #expect(try history.outcome(disk, snapshot: 0, alone: false, copy: true) == "copied 10")
+  }
+
   @Test func aPowerLossDuringTheRebuildingLosesNothing() throws {
     let history = try History()
     history.harness.disk.flipBit(history.places[1].path, at: 200)

@@ -15,8 +15,10 @@ struct LogSurvey {
   private enum Ending {
     /// No later write had begun when these bytes were read.
     case trailer
-    /// The next write had begun, but its end is missing, and so is any later batch of the segment.
+    /// A write had begun, but its end is missing, and so is any later batch of the segment.
     case unfinishedWrite
+    /// A start has dropped these bytes as a doubtful tail, and no write had replaced them yet.
+    case droppedTail
     case damage
   }
 
@@ -37,6 +39,7 @@ struct LogSurvey {
     var hasTrailerAtMark: Bool = false
   }
 
+  private static let sectorBytes: Int = 512
   private static let blockBytes: Int = 4096
   /// The most unreadable blocks in a file that are read around. Each may take a disk seconds.
   private static let badBlocks: Int = 64
@@ -47,12 +50,16 @@ struct LogSurvey {
   private let identity: LogIdentity
   private let fileSystem: any FileSystem
   private let mark: HighWaterMark?
+  /// The first bytes of each tail that a start has dropped, which hold its checksum and the previous one.
+  private let droppedTails: [[UInt8]]
   /// By ascending generation.
   private var uses: [Use] = []
 
   init(directory: String, identity: LogIdentity, fileSystem: any FileSystem) throws {
     (self.directory, self.identity, self.fileSystem) = (directory, identity, fileSystem)
     mark = try HighWaterMark.read(in: directory, of: identity, on: fileSystem).mark
+    droppedTails = try fileSystem.list(directory).filter { $0.hasPrefix(WriteAheadLog.droppedTailPrefix) }
+      .compactMap { try? fileSystem.read("\(directory)/\($0)", at: 0, count: Trailer.size) }
     let paths: [String] = try WriteAheadLog.segmentFiles(in: directory, fileSystem: fileSystem).map(\.path)
     let headers: [SegmentHeader?] = try paths.map(header)
     let newest: UInt64 = min(headers.reduce(mark?.generation ?? 0) { max($0, $1?.generation ?? 0) }, .max / 2)
@@ -153,7 +160,7 @@ struct LogSurvey {
         isContinued ? nil : BatchDecoder.firstBatch(in: bytes, from: offset, of: use.generation...use.generation)?.place
       if let chain = pass.chain, use.header != nil || offset > SegmentHeader.size {
         pass.place = (use.generation, UInt64(offset))
-        pass.ending = Self.ending(bytes, of: use, at: offset, behind: chain)
+        pass.ending = ending(bytes, of: use, at: offset, behind: chain)
         if pass.ending == .unfinishedWrite, later != nil || !pass.isFileWhole { pass.ending = .damage }
         if pass.log.isCurrent { pass.usableEnding = pass.ending }
       }
@@ -162,17 +169,18 @@ struct LogSurvey {
     }
   }
 
-  private static func ending(_ bytes: UnsafeRawBufferPointer, of use: Use, at offset: Int, behind chain: UInt32)
-    -> Ending
-  {
+  private func ending(_ bytes: UnsafeRawBufferPointer, of use: Use, at offset: Int, behind chain: UInt32) -> Ending {
     // A full segment has no trailer, but a file that was cut right behind a batch proves nothing.
     guard offset + Trailer.size <= bytes.count else {
       return use.header.map { UInt64(offset + Trailer.size) > $0.capacity } == true ? .trailer : .damage
     }
     if Trailer.ends(bytes, at: offset, generation: use.generation, chain: chain) { return .trailer }
     let length: Int = BatchDecoder.claimedLength(UnsafeRawBufferPointer(rebasing: bytes[offset...]))
+    if droppedTails.contains(Array(bytes[offset...].prefix(Trailer.size))) { return .droppedTail }
+    // The last batch's own write may lack only the sector that begins with its trailer.
+    if length == 0, offset % Self.sectorBytes == 0 { return .unfinishedWrite }
     let hasBegun: Bool = bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt32.self) == chain.littleEndian
-    return hasBegun && !resemblesTrailer(bytes, at: (offset + length + 7) & ~7) ? .unfinishedWrite : .damage
+    return hasBegun && !Self.resemblesTrailer(bytes, at: (offset + length + 7) & ~7) ? .unfinishedWrite : .damage
   }
 
   /// Whether a trailer stands at `offset`, behind a batch whose checksum is unknown.

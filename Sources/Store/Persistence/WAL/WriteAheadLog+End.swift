@@ -28,7 +28,7 @@ extension WriteAheadLog {
   }
 
   public static let highWaterMarkName: String = "high-water-mark"
-  private static let droppedTailPrefix: String = "dropped-tail-"
+  static let droppedTailPrefix: String = "dropped-tail-"
 
   public static func highWaterMarkPath(in directory: String) -> String { "\(directory)/\(highWaterMarkName)" }
 
