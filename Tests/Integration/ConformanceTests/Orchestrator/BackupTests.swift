@@ -149,6 +149,15 @@ struct BackupTests {
     #expect(try BackupWorld().succeeds(restore + ["--to-revision", revision]).contains("up to revision \(revision)."))
   }
 
+  @Test("The snapshot directory of b1309c08 is restored to a time before its last changes")
+  func releasedSnapshotDirectory() throws {
+    let data = ReleasedData(folder: "b1309c0")
+    let folder = try data.unpack("archive.tar.xz")
+    defer { withExtendedLifetime(folder) {} }
+    let time = String(decoding: try data.read("archive-moment.txt").dropLast(), as: UTF8.self)
+    try restoreSample(["--dir", folder.path + "/snapshots", "--to-time", time])
+  }
+
   private func restoreSample(_ source: [String], check: (BackupWorld) throws -> Void = { _ in }) throws {
     let world = try BackupWorld()
     try world.succeeds(["snapshot", "restore", "--data-dir", world.path("old"), "--store-ports", "38201"] + source)
