@@ -87,8 +87,12 @@ struct StoreCommand: AsyncParsableCommand {
   @Option(help: "Milliseconds without a leader after which a member stands for election.")
   var electionTimeout: UInt64 = 1000
 
-  @Option(help: "Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none.")
-  var groupCommitInterval: UInt64 = ReplicaSettings.defaultGroupCommitInterval.wholeNanoseconds / 1_000_000
+  @Option(
+    help: """
+      Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none. Without \
+      the flag, they wait only while the processor is the bottleneck, up to 6 ms.
+      """)
+  var groupCommitInterval: UInt64?
 
   @Option(help: "debug, info, warn, error, panic or fatal.")
   var logLevel = "info"

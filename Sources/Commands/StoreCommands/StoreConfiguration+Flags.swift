@@ -75,10 +75,10 @@ extension StoreConfiguration {
     }
     replica.heartbeatInterval = .milliseconds(Int64(heartbeat))
     replica.electionTimeout = .milliseconds(Int64(election))
-    guard flags.groupCommitInterval <= 100 else {
-      throw UsageFailure("--group-commit-interval must be 0 to 100 (milliseconds)")
+    if let interval = flags.groupCommitInterval {
+      guard interval <= 100 else { throw UsageFailure("--group-commit-interval must be 0 to 100 (milliseconds)") }
+      (replica.groupCommitInterval, replica.hasFixedBatchWait) = (.milliseconds(Int64(interval)), true)
     }
-    replica.groupCommitInterval = .milliseconds(Int64(flags.groupCommitInterval))
     // Zero means the default, as in etcd.
     replica.snapshotCount = flags.snapshotCount == 0 ? nil : flags.snapshotCount
     // As in etcd, zero means the default quota, and a negative value disables the quota.

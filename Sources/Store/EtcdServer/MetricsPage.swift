@@ -48,6 +48,9 @@ enum MetricsPage {
     page.gauge(
       "martlet_repairing", "Whether the member is getting lost data back.",
       status.isRepairing || status.hasDoubtfulTail ? 1 : 0)
+    page.gauge(
+      "martlet_batching", "Whether requests may wait for each other to save CPU time.",
+      front.batchWait == .zero ? 0 : 1)
     page.counter("martlet_scrubs_total", "Completed scrubs of the log and the snapshot.", status.counters.scrubs)
     page.counter(
       "martlet_damaged_files_total", "Times that the running member found a damaged file.", status.counters.damagedFiles

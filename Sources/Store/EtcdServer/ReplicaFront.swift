@@ -21,6 +21,8 @@ public protocol ReplicaFront: AnyObject, Sendable {
   var restrictions: Restrictions { get }
   /// Bytes that the state may still grow by; asked for with every write.
   var quotaLeft: UInt64 { get }
+  /// How long reads may wait for others. Cheap.
+  var batchWait: BatchWait { get }
   /// How long the member's work took.
   var timings: ReplicaTimings { get }
   /// What went to and came from each other member.
@@ -43,6 +45,7 @@ public protocol ReplicaFront: AnyObject, Sendable {
 extension ReplicaFront {
   public var term: Term { status.term }
   public var quotaLeft: UInt64 { .max }
+  public var batchWait: BatchWait { .zero }
   public var timings: ReplicaTimings { ReplicaTimings() }
   public var traffic: [PeerTraffic] { [] }
 

@@ -151,13 +151,18 @@ final class ServerLoop {
       maxMessageSize: settings.maxRequestBytes + EtcdServerLimits.messageOverheadBytes)
     var limits: HTTP2Limits = http2Limits
     if limitsPings { limits.minimumPingInterval = settings.minimumPingInterval }
-    return (connection, connection.makeHandler(limits: limits, spare: answerSpace))
+    return (connection, reportingSaturation(connection.makeHandler(limits: limits, spare: answerSpace)))
   }
 
   /// The handler for a channel on which `delegate` speaks HTTP/2 without gRPC.
   func makeHandler(_ delegate: any HTTP2Delegate) -> HTTP2Handler {
-    HTTP2Handler(
-      connection: HTTP2Connection(role: .server, limits: http2Limits, spare: answerSpace), delegate: delegate)
+    let connection: HTTP2Connection = HTTP2Connection(role: .server, limits: http2Limits, spare: answerSpace)
+    return reportingSaturation(HTTP2Handler(connection: connection, delegate: delegate))
+  }
+
+  private func reportingSaturation(_ handler: HTTP2Handler) -> HTTP2Handler {
+    handler.connection.isSaturated = { [front] in front.batchWait != .zero }
+    return handler
   }
 
   private var http2Limits: HTTP2Limits {

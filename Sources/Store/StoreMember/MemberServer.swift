@@ -227,7 +227,11 @@ public struct MemberServer {
       }
     }
     let backups: Task<Void, Never> = startBackups(of: replica, after: announcement)
+    let meter: Task<Void, Never> = Task { [settings = configuration.replica] in
+      await SaturationMeter.run(for: replica, settings, log: log)
+    }
     let failure = await waitForEnd(failed.stream, or: stop)
+    meter.cancel()
     backups.cancel()
     announcement.cancel()
     await announcement.value

@@ -1,4 +1,5 @@
 import Primitives
+import Replica
 import Testing
 
 @testable import EtcdServer
@@ -16,7 +17,7 @@ import Testing
     let now = at(640 * gap + pause)
     pace.asked(for: 1, at: now)
     pace.answered(askedAt: now, at: now)
-    guard case .wait(let end) = pace.decide(for: 1, at: now) else { return 0 }
+    guard case .wait(let end) = pace.decide(for: 1, within: .saturated, at: now) else { return 0 }
     return Int(end.nanoseconds(since: now) / 1_000)
   }
 

@@ -119,6 +119,8 @@ final class CoreCluster {
     act(member) { $0.submit(batch) }
   }
 
+  func saturate(_ member: Int) { cores[member].batchWait = BatchWait(nanoseconds: 6_000_000) }
+
   /// From now on the member's log writes take until `resumeDisk`.
   func stallDisk(of member: Int) { stalled[member] = .some(nil) }
 

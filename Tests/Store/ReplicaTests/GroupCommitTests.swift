@@ -8,6 +8,7 @@ import Testing
   /// A leader whose syncs take 500 µs, in steps of 50 µs. A command is answered when its sync ends.
   private struct Leader {
     var groupCommit = GroupCommit(longestInterval: .milliseconds(6))
+    var wait = BatchWait(nanoseconds: 6_000_000)
     var groups: [Int] = []
     /// Steps in which commands waited although the log was free.
     var heldSteps = 0
@@ -26,7 +27,7 @@ import Testing
         groupCommit.arrived(commands: count, answerable: committed)
         waiting += count
         guard syncEnd == nil, waiting > 0 else { continue }
-        guard groupCommit.deadline(forCommands: waiting, bytes: waiting * 300, at: now) == nil else {
+        guard groupCommit.deadline(forCommands: waiting, bytes: waiting * 300, within: wait, at: now) == nil else {
           heldSteps += 1
           continue
         }
@@ -66,6 +67,12 @@ import Testing
     #expect(slow.heldSteps == 0)
   }
 
+  @Test(arguments: [1, 4, 10, 40]) func nobodyWaitsWhileTheProcessorHasTime(gap: Int) {
+    var leader = Leader(wait: .zero)
+    leader.run(steps: 30_000) { step, _ in step % gap == 0 ? 2 : 0 }
+    #expect(leader.heldSteps == 0 && leader.groups.count >= 30_000 / max(gap, 10))
+  }
+
   @Test func aSteadyStreamFormsGroupsOfHalfAnInterval() {
     var leader = Leader()
     // 20,000 a second, which are 100 in the interval of ten syncs.
@@ -91,6 +98,7 @@ import Testing
     cluster.tick(30)
     let leader = try #require(cluster.leader)
     let sink = RecordingSink()
+    cluster.saturate(leader)
     cluster.stallDisk(of: leader)
     for _ in 0..<5 { cluster.put(at: (leader + 1) % 3, answering: sink) }
     cluster.wait(.milliseconds(4))

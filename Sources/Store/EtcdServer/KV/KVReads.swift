@@ -103,7 +103,7 @@ final class KVReads {
   func requestReadIndex() {
     if waiting.isEmpty { return }
     let now = Instant.now
-    switch pace.decide(for: waiting.reads.count, at: now) {
+    switch pace.decide(for: waiting.reads.count, within: front.batchWait, at: now) {
     case .ask:
       waiting.askedAt = now
       let group = waiting

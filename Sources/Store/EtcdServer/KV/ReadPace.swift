@@ -9,7 +9,8 @@ import Replica
 /// under full load they cost a quarter of all CPU time.
 ///
 /// # The design
-/// One question at a time, for all reads that came since the last one. Few reads are asked for at once. Behind many, the
+/// One question at a time, for all reads that came since the last one. No read waits for others beyond the member's
+/// `BatchWait`, which is zero unless the processor is the bottleneck. Few reads are asked for at once. Behind many, the
 /// next question waits until the last one is a millisecond old, or up to three where it was for hundreds, and has more of
 /// them to ask for; but no longer than until nearly all are back that were here together lately. Clients that wait for their
 /// answers would otherwise wait for each other.
@@ -40,17 +41,18 @@ struct ReadPace {
   }
 
   /// Whether the reads that wait may be asked for.
-  mutating func decide(for waiting: Int, at now: Instant) -> Decision {
+  mutating func decide(for waiting: Int, within wait: BatchWait, at now: Instant) -> Decision {
     guard let askedAt else { return .ask }
-    if let end = window.end(after: askedAt, at: now) { return .wait(until: end) }
+    if let end = window.end(after: askedAt, within: wait, at: now) { return .wait(until: end) }
+    let interval: UInt64 = min(Limits.interval(behind: count), wait.nanoseconds)
     together = max(together, isAsking ? count + waiting : waiting)
     if isAsking, roundTrip.isLong {
-      let due = askedAt.advanced(byNanoseconds: max(roundTrip.nanoseconds / 8, Limits.interval(behind: count)))
+      let due = askedAt.advanced(byNanoseconds: max(roundTrip.nanoseconds / 8, interval))
       return now >= due ? .ask : .wait(until: due)
     }
     // An answer that takes this long may never come, and these reads have time-outs of their own.
     if isAsking { return now < askedAt.advanced(by: Limits.patience) ? .awaitAnswer : .ask }
-    let due = askedAt.advanced(byNanoseconds: Limits.interval(behind: count))
+    let due = askedAt.advanced(byNanoseconds: interval)
     return count < Limits.many || waiting >= together - together / 8 || now >= due ? .ask : .wait(until: due)
   }
 

@@ -1,4 +1,5 @@
 import Primitives
+import Replica
 
 /// The part of `ReadPace` that sets a least time between the ReadIndex rounds of a busy event loop.
 ///
@@ -9,8 +10,8 @@ import Primitives
 ///
 /// # The design
 /// The loop measures its clients' *turnaround*: the time from a write of responses to the next read on that connection.
-/// While the loop is busy, a round begins at most once in a quarter of the mean turnaround. So clients that wait for
-/// nothing but the store never wait here, and the cycles of the others grow by an eighth on average.
+/// While the loop is busy, a round begins at most once in a quarter of the mean turnaround, or in the member's
+/// `BatchWait` if that is shorter. So the clients' cycles grow by at most an eighth on average.
 ///
 /// # An example
 /// A hundred connections each send their next requests 20 ms after their responses. A round then begins every 5 ms.
@@ -50,8 +51,8 @@ struct ReadWindow {
   }
 
   /// The earliest start of the round after the one that began at `last`; nil if it may begin now.
-  func end(after last: Instant, at now: Instant) -> Instant? {
-    let end: Instant = last.advanced(byNanoseconds: nanoseconds)
+  func end(after last: Instant, within wait: BatchWait, at now: Instant) -> Instant? {
+    let end: Instant = last.advanced(byNanoseconds: min(nanoseconds, wait.nanoseconds))
     return now < end && isRecent(at: now) ? end : nil
   }
 

@@ -26,10 +26,10 @@ import Raft
 /// ## A write's way
 /// `submit` puts a batch of commands into the inbox. While a log write is under way nothing is proposed:
 /// everything that arrives meanwhile becomes the next entry, so one `fdatasync` serves as many requests as
-/// the disk needs (at moderate rates `GroupCommit` waits a little longer). Then `pump` closes the inbox into one entry (1), Raft hands back the
-/// entry for the log and for the peers at once (2); the log's answer and a peer's acknowledgement come in as
-/// `logWritten` and `receive` (3); Raft reports the entry as committed, `Store` applies it, the new root is
-/// published, and the results go back to the event loops that asked (4).
+/// the disk needs. A member that is short of CPU time waits a little longer (`BatchWait`). Then `pump` closes the inbox
+/// into one entry (1), Raft hands back the entry for the log and for the peers at once (2); the log's answer and a
+/// peer's acknowledgement come in as `logWritten` and `receive` (3); Raft reports the entry as committed, `Store`
+/// applies it, the new root is published, and the results go back to the event loops that asked (4).
 ///
 ///     submit ─▶ inbox ─(1)─▶ raft ─(2)─▶ Effects.log, Effects.sends
 ///                             ▲                │
@@ -68,6 +68,8 @@ public struct ReplicaCore {
 
   var proposals = ProposalQueue()
   var groupCommit: GroupCommit
+  /// How long commands may wait for others. The shell keeps this current.
+  public var batchWait: BatchWait = .zero
   var shedding: LoadShedding
   var sequence: ProposalSequence
   /// What Raft wants in the log, collected while a log write is under way.

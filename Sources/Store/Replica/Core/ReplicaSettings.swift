@@ -43,8 +43,10 @@ public struct ReplicaSettings: Sendable {
   public var quietHeartbeats = 2
   /// An entry that deletes or reads more keys is applied beside the core: a million take about a second.
   public var deletionsPerTurn = 10_000
-  /// The longest time between two proposals for which a leader holds concurrent writes back; zero never does.
+  /// The upper bound of the member's `BatchWait`.
   public var groupCommitInterval: Duration = defaultGroupCommitInterval
+  /// Whether the `BatchWait` always equals that bound, however much CPU time is spare.
+  public var hasFixedBatchWait: Bool = false
   public static let defaultGroupCommitInterval: Duration = .milliseconds(6)
   /// Raft's own bounds; ticks are set from the intervals above.
   public var raftLimits = Raft.Limits()

@@ -65,6 +65,7 @@ public final class ReplicaService: PeerReceiver {
   private let currentTerm: Atomic<UInt64>
   private let refused: Atomic<UInt8>
   private let bytesLeft: Atomic<UInt64>
+  private let waitNanoseconds: Atomic<UInt64> = Atomic(0)
   private let timingsSoFar = Mutex(ReplicaTimings())
   private let failure = Mutex<ReplicaFailure?>(nil)
   private let threads = Mutex<[Thread]>([])
@@ -141,6 +142,12 @@ public final class ReplicaService: PeerReceiver {
 
   /// Bytes that the state may still grow by: asked for each write.
   public var quotaLeft: UInt64 { bytesLeft.load(ordering: .relaxed) }
+
+  /// How long requests may wait for others, so that they share a log entry or a ReadIndex round.
+  public var batchWait: BatchWait {
+    get { BatchWait(nanoseconds: waitNanoseconds.load(ordering: .relaxed)) }
+    set { waitNanoseconds.store(newValue.nanoseconds, ordering: .relaxed) }
+  }
 
   /// How long the member's work took.
   public var timings: ReplicaTimings { timingsSoFar.withLock { $0 } }
@@ -275,6 +282,7 @@ public final class ReplicaService: PeerReceiver {
     var start = MonotonicClock.now
     core.value.setWallClock(Self.wallClock)
     core.value.advance(to: start)
+    core.value.batchWait = batchWait
     for item in items { handle(item, &core.value) }
     if core.value.snapshots.isLoadDue {
       loadSnapshot()

@@ -101,6 +101,9 @@ extension SimulatedWorld {
     running.busyUntil = now.advanced(byNanoseconds: lasting?.machines[position]?.turnTime ?? swarm.turnTime)
     running.core.setWallClock(wallClock)
     running.core.advance(to: reading)
+    // Each member is short of CPU time in one of three seconds, so its wait begins and ends under queued commands.
+    let isSaturated: Bool = (reading.nanoseconds / 1_000_000_000 + UInt64(position)).isMultiple(of: 3)
+    running.core.batchWait = BatchWait(nanoseconds: isSaturated ? 6_000_000 : 0)
     for input in running.waiting { input(&running.core) }
     running.waiting.removeAll(keepingCapacity: true)
     input(&running.core)

@@ -1,10 +1,10 @@
 import Primitives
 
-/// Decides whether a leader with no log write in progress waits for more commands before it proposes.
+/// Decides how many commands a leader waits for before it proposes, within the member's `batchWait`.
 ///
 /// # The problem
-/// An entry costs every member a sync and several wake-ups, however few commands it holds. Under full load hundreds of
-/// commands arrive during one sync. At a few thousand writes a second only two or three do.
+/// An entry costs every member a sync and several wake-ups, however few commands it holds. On a fast disk, few commands
+/// arrive during one sync, so a processor that is the bottleneck spends much of its time on small entries.
 ///
 /// # The design
 /// The leader waits for as many commands as were *concurrent* last time: those of the last proposal, and those that
@@ -94,11 +94,11 @@ struct GroupCommit {
   }
 
   /// The time until which the queued commands wait for more; nil if they should be proposed now.
-  func deadline(forCommands commands: Int, bytes: Int, at now: Instant) -> Instant? {
+  func deadline(forCommands commands: Int, bytes: Int, within wait: BatchWait, at now: Instant) -> Instant? {
     guard concurrentCommands >= Limits.fewestCommands, commands < min(concurrentCommands, enoughCommands),
       bytes < enoughBytes
     else { return nil }
-    let end = proposedAt.advanced(byNanoseconds: min(syncNanoseconds * Limits.syncsPerInterval, longestNanoseconds))
+    let end = proposedAt.advanced(byNanoseconds: min(syncNanoseconds * Limits.syncsPerInterval, wait.nanoseconds))
     return now < end ? end : nil
   }
 }

@@ -47,7 +47,7 @@ extension ReplicaCore {
         return false
       }
       proposalDue = groupCommit.deadline(
-        forCommands: proposals.unproposedCommands, bytes: proposals.unproposedBytes, at: now)
+        forCommands: proposals.unproposedCommands, bytes: proposals.unproposedBytes, within: batchWait, at: now)
       return proposalDue == nil
     }
   }

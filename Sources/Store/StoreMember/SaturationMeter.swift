@@ -1,0 +1,59 @@
+import Glibc
+import Linux
+import Logging
+import Primitives
+import Replica
+
+/// Feeds `Saturation` with the kernel's counters, and keeps the member's `BatchWait` current.
+enum SaturationMeter {
+  enum Limits {
+    static let interval: Duration = .milliseconds(100)
+    /// A member that uses less than this share of a core is far from saturation. It reads no counters, and wakes up
+    /// less often.
+    static let quietPercent: UInt64 = 5
+    static let quietInterval: Duration = .milliseconds(400)
+  }
+
+  /// Runs until its task is cancelled. Call this once the member's event loops and its writer have started.
+  static func run(for replica: ReplicaService, _ settings: ReplicaSettings, log: Logger) async {
+    let wait: BatchWait = BatchWait(nanoseconds: settings.groupCommitInterval.wholeNanoseconds)
+    if settings.hasFixedBatchWait {
+      replica.batchWait = wait
+      return
+    }
+    let files: [String] = counterFiles()
+    guard !read(files).isEmpty else {
+      return log.info("the kernel has no scheduler statistics, so requests never wait for a larger batch")
+    }
+    var saturation: Saturation = Saturation()
+    var last: (at: Instant, cpuNanoseconds: UInt64) = (ReplicaService.now, cpuNanoseconds)
+    var lastTimes: [String: Saturation.ThreadTimes] = [:]
+    while (try? await Task.sleep(for: lastTimes.isEmpty ? Limits.quietInterval : Limits.interval)) != nil {
+      let (now, used): (Instant, UInt64) = (ReplicaService.now, cpuNanoseconds)
+      let elapsed: UInt64 = now.nanoseconds(since: last.at)
+      let isQuiet: Bool = (used - last.cpuNanoseconds) * 100 < elapsed * Limits.quietPercent
+      let times: [String: Saturation.ThreadTimes] = isQuiet ? [:] : read(files)
+      saturation.sampled(times.compactMap { file, new in lastTimes[file].map(new.since) }, inNanoseconds: elapsed)
+      replica.batchWait = saturation.isSaturated ? wait : .zero
+      (last, lastTimes) = ((now, used), times)
+    }
+  }
+
+  /// The files of the threads that every request passes: the event loops and the writer.
+  private static func counterFiles() -> [String] {
+    Disk.names(in: "/proc/self/task").compactMap { thread in
+      let name: String = Disk.readLine("/proc/self/task/\(thread)/comm") ?? ""
+      return name == "writer" || name.hasPrefix("NIO-ELT") ? "/proc/self/task/\(thread)/schedstat" : nil
+    }
+  }
+
+  private static func read(_ files: [String]) -> [String: Saturation.ThreadTimes] {
+    files.reduce(into: [:]) { $0[$1] = Disk.readLine($1).flatMap(Saturation.ThreadTimes.init(schedstat:)) }
+  }
+
+  private static var cpuNanoseconds: UInt64 {
+    var time: timespec = timespec()
+    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
+    return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+  }
+}
