@@ -218,6 +218,7 @@ class CSIVolumes(NodeCase):
         writer = container("echo raw | dd of=/dev/disk conv=fsync", volumeDevices=[{"name": "data", "devicePath": "/dev/disk"}])
         self.run_pod("raw", node, writer, volumes=self.claim("disk", volumeMode="Block"))
         self.assertEqual(image.read_bytes()[:4], b"raw\n")
+        self.wait_for_event("raw", "SuccessfulMountVolume: MapVolume.MapPodDevice succeeded")
         call, devices = self.array.calls("NodePublishVolume")[0], f"{ROOT}/plugins/kubernetes.io/csi/volumeDevices"
         self.assertEqual((call["capability"], call["staging"], call["path"]), (
             {"block": {}, "mode": {"code": 1}}, f"{devices}/staging/{self.namespace}-disk",

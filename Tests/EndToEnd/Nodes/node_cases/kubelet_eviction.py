@@ -79,6 +79,9 @@ class KubeletEviction(NodeCase):
         self.assertIn("The node was low on resource: memory. Threshold quantity: ", pods[0]["status"]["message"])
         self.assertIn(("DisruptionTarget", "TerminationByKubelet"), [(one["type"], one.get("reason")) for one in pods[0]["status"]["conditions"]])
         self.wait_for_event("plain", "Evicted: The node was low on resource")
+        (facts,) = [event["metadata"]["annotations"] for event in self.api.items("Event", self.namespace)
+                    if (event["involvedObject"]["name"], event["reason"]) == ("plain", "Evicted")]
+        self.assertEqual((facts["starved_resource"], facts["offending_containers"]), ("memory", "main"))
         self.assertIn(MEMORY_TAINT, self.taints(node))
 
         self.create_pod("refused", node, nodeName=node.name)

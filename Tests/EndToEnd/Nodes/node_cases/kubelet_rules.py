@@ -19,8 +19,8 @@ class KubeletRules(NodeCase):
         subprocess.run(["sh", "-ec", script, "-", loop], check=True, capture_output=True)
         return loop
 
-    def local_claim(self, path, read_only=False, **fields):
-        here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [self.node().name]}
+    def local_claim(self, path, read_only=False, label="kubernetes.io/hostname", **fields):
+        here = {"key": label, "operator": "In", "values": [self.node().name]}
         common = {"storageClassName": self.namespace, "accessModes": ["ReadWriteOnce"]}
         self.api.apply(
             manifest("PersistentVolume", self.namespace, spec={
@@ -65,6 +65,38 @@ class KubeletRules(NodeCase):
         wait_until("the key is written", lambda: self.wait_for_pod("first") and self.exec("first", "ls /data"))
         reader = container("stat -c '%a %g' /data/key", volumeMounts=DATA)
         self.assertEqual(self.run_pod("second", self.node(), reader, volumes=volumes, securityContext={"fsGroup": 2000}), "600 1000\n")
+
+    def test_a_volume_needs_its_node_affinity_and_gives_its_group(self):
+        node = self.node()
+        node.sh(f"mkdir -p /var/lib/{self.namespace}")
+        volumes = self.local_claim(f"/var/lib/{self.namespace}", label=self.namespace)
+        self.api.patch("PersistentVolume", self.namespace, {"metadata": {"annotations": {"pv.beta.kubernetes.io/gid": "4321"}}})
+        self.create_pod("app", node, container(volumeMounts=DATA), volumes=volumes, nodeName=node.name)
+        self.wait_for_event("app", f'FailedMount: MountVolume.NodeAffinity check failed for volume "{self.namespace}" : no matching')
+        self.api.patch("Node", node.name, {"metadata": {"labels": {self.namespace: node.name}}})
+        self.wait_for_pod("app")
+        self.assertIn("4321", self.exec("app", "id -G").split())
+
+    def test_a_read_only_claim_reports_that_it_cannot_grow(self):
+        self.api.apply(manifest("StorageClass", self.namespace, provisioner="kubernetes.io/no-provisioner", allowVolumeExpansion=True))
+        volumes = self.local_claim(self.device("mkfs.ext4 -q $1"), read_only=True)
+        wait_until("the claim is bound", lambda: self.api.get("PersistentVolumeClaim", "data", self.namespace)["status"]["phase"] == "Bound")
+        self.api.patch("PersistentVolume", self.namespace, {"spec": {"capacity": {"storage": "2Gi"}}})
+        self.api.patch("PersistentVolumeClaim", "data", {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}, self.namespace)
+        self.run_pod("app", self.node(), container("true", volumeMounts=DATA), volumes=volumes)
+        self.wait_for_event("app", "FileSystemResizeFailed", "requested read-only file system")
+        self.delete_pod("app")
+
+    def test_a_deferred_resize_gets_the_room_of_a_deleted_pod_at_once(self):
+        most = {"requests": {"memory": f"{int(self.node().sh('grep MemTotal /proc/meminfo').split()[1]) * 6 // 10}Ki"}}
+        for name, resources in ("large", most), ("app", {"requests": {"memory": "1Mi"}}):
+            self.create_pod(name, self.node(), container(resources=resources))
+            self.wait_for_pod(name)
+        self.api.text(f"/api/v1/namespaces/{self.namespace}/pods/app/resize", "PUT", manifest(
+            "Pod", "app", self.namespace, spec={"containers": [container(resources=most)]}))
+        self.wait_for_pod("app", lambda pod: "Deferred" in str(pod["status"]["conditions"]))
+        self.delete_pod("large")
+        self.wait_for_pod("app", lambda pod: pod["status"]["containerStatuses"][0]["allocatedResources"] != {"memory": "1Mi"}, 5)
 
     def test_a_damaged_file_system_is_not_mounted(self):
         loop = self.device("mkfs.ext4 -q $1; printf 'clri <2>\\nssv state 2\\n' | debugfs -w -f - $1")
