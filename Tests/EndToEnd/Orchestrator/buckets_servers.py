@@ -1,6 +1,7 @@
 """SeaweedFS on the loopback, and a gateway in front of it that adds faults, TLS, or acts as a proxy."""
 
 import contextlib
+import fcntl
 import functools
 import http.client
 import http.server
@@ -35,15 +36,28 @@ def error(status, code, message="", **headers):
     return status, headers, f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode()
 
 
+def reserve_seaweed_ports():
+    """Returns four ports, and the open file that reserves them.
+
+    SeaweedFS names Unix sockets in /tmp after its ports, so servers with equal ports disturb each other even across network namespaces.
+    """
+    for first in range(17200, 17300, 4):
+        with contextlib.suppress(PermissionError, BlockingIOError):
+            lock = open(f"/tmp/martlet-seaweedfs-{first}.lock", "w")
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return range(first, first + 4), lock
+    raise OSError("all ports for SeaweedFS are reserved")
+
+
 class Seaweed:
     """A SeaweedFS server, which checks signatures on its S3 port. Tests inspect the bucket `backups` through the filer's port."""
 
     def __init__(self, program, folder, bind="127.0.0.1"):
-        self.port, self.filer = next(PORTS), next(PORTS)
+        (self.port, self.filer, master, volume), self.reservation = reserve_seaweed_ports()
         user = {"name": "test", "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}], "actions": ["Admin"]}
         (folder / "users.json").write_text(json.dumps({"identities": [user]}))
-        flags = f"""server -dir=. -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.port={next(PORTS)}
-            -master.volumeSizeLimitMB=1000 -volume.port={next(PORTS)} -volume.max=30 -volume.minFreeSpace=0
+        flags = f"""server -dir=. -ip=127.0.0.1 -master.telemetry=false -master.peers=none -master.port={master}
+            -master.volumeSizeLimitMB=1000 -volume.port={volume} -volume.max=30 -volume.minFreeSpace=0
             -filer.port={self.filer} -filer.localSocket=filer.sock -s3 -s3.port={self.port} -s3.port.iceberg=0
             -s3.localSocket=s3.sock -s3.config=users.json -s3.domainName=localhost -s3.ip.bind={bind}"""
         self.process = start_process([program, "-logtostderr", *flags.split()], folder / "weed.log", cwd=folder, env={})
