@@ -1,4 +1,6 @@
 import MVCC
+import Primitives
+import Raft
 
 // Applying a backlog within the memory budget
 // ===========================================
@@ -10,8 +12,10 @@ import MVCC
 //
 // - A turn ends once the state has grown by `MemoryBudget.turnBytes`.
 // - A turn's slice of compaction is several times as large as what the turn has added.
-// - Halfway between NOSPACE and the overflow, no entry is applied while memory can still be freed. A member that keeps
-//   up with its cluster raises NOSPACE long before, so its writes don't wait for a compaction.
+// - Beyond the size for NOSPACE, no entry of a backlog is applied while memory can still be freed. The room up to the
+//   overflow must hold one more entry, and the tree nodes that a compaction copies while a snapshot shares them.
+// - A member that keeps up with its cluster pauses only halfway between the two. It raises NOSPACE long before, so its
+//   writes don't wait for a compaction.
 //
 // Meanwhile Raft delays its acknowledgements, so the entries wait on the leader's disk. A start and a restore have no
 // readers, and simply free everything between two entries: see `Store.isReleaseDue`.
@@ -20,8 +24,14 @@ extension ReplicaCore {
   /// Whether the next committed entry has to wait for a later turn.
   @inline(__always)
   mutating func pausesForMemory() -> Bool {
-    guard store.memoryBytes > pace.pauseBytes || store.growthSincePublish > pace.turnBytes else { return false }
+    guard mustFreeFirst() || store.growthSincePublish > pace.turnBytes else { return false }
     return beginPause()
+  }
+
+  /// This is mutating because a non-mutating method would copy this large struct.
+  @inline(__always)
+  private mutating func mustFreeFirst() -> Bool {
+    store.memoryBytes > (raft.leaderCommit > raft.applied.next ? pace.backlogPauseBytes : pace.pauseBytes)
   }
 
   private mutating func beginPause() -> Bool {
@@ -32,7 +42,8 @@ extension ReplicaCore {
       return true
     }
     // A snapshot or a reader still holds what was compacted. `ReplicaLimits.compactionWait` bounds this wait.
-    pace.waitsForReaders = role != .leader && compactionDeadline != nil && store.memoryBytes > pace.pauseBytes
+    let isShort: Bool = mustFreeFirst()
+    pace.waitsForReaders = role != .leader && compactionDeadline != nil && isShort
     return pace.waitsForReaders
   }
 
@@ -48,6 +59,8 @@ struct ApplyPace {
   var turnBytes: Int = ReplicaLimits.growthBytesPerTurn
   /// Above this size of the state, freeing comes first.
   var pauseBytes: Int = .max
+  /// The same bound while the leader has committed more than the next entry.
+  var backlogPauseBytes: Int = .max
   /// The postponed entry waits for a tick, so the next turn need not follow at once.
   var waitsForReaders: Bool = false
 }

@@ -162,6 +162,7 @@ extension ReplicaCore {
     proposals.byteLimit = min(proposals.byteLimit, memory.budget.proposalBytes)
     pace.turnBytes = memory.budget.turnBytes
     pace.pauseBytes = memory.budget.residentBytes / 2 + memory.budget.overflowBytes / 2
+    pace.backlogPauseBytes = memory.budget.residentBytes
     guard let replay else { return }
     let last = min(replay.through, raft.commit)
     raft.replayFromDisk(through: last)
