@@ -381,13 +381,14 @@ folder("Tests/Orchestrator") {
   tests("NodeNetworkTests").uses("NodeNetwork Primitives")
   tests("ServiceProxyTests", data: ["Golden"])
     .uses("KubeAPI KubeClient Netfilter ServiceProxy TestKit Primitives NIOCore NIOPosix Logging HTTPServer")
+    .uses("PKI SwiftASN1 X509 Crypto")
   tests("IngressTests")
     .uses("HTTP2 KubeAPI KubeClient Ingress IngressRules ReverseProxy Primitives Reachability PKI NIOCore SwiftASN1")
     .uses("X509 Crypto")
   tests("NodeAgentTests", looseImports, data: ["Golden"])
     .uses("HostEnvironment KubeAPI NodeAgent Netfilter CLinux HTTP1Client HTTPServer TestKit martlet-shim-fixture DNS")
     .uses("SPDY ClusterDNS Containers Images KubeClient Linux Primitives HTTP2 PluginRPC VolumeMounts Devices CRIProto")
-    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy")
+    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy PKI SwiftASN1 X509 Crypto")
 }
 
 folder("Tests/Shared") {

@@ -92,6 +92,8 @@ import Testing
     "Height", "kubeconfig",
     // A field of APIService, and the type by which a Deployment's condition is looked up.
     "versionPriority", "Progressing",
+    // Annotations of the event `Evicted`.
+    "offending_containers", "offending_containers_usage", "offending_pod", "offending_pod_usage",
   ]
   /// Files exempt from the single-key check, because they write the kubelet's own JSON documents.
   static let otherFiles = ["StatsDetail", "StatsSummary", "Agent+Configuration"].map { "NodeAgent/\($0).swift" }

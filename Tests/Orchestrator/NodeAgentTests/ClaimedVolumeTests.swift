@@ -32,13 +32,14 @@ import Testing
 
   @Test func `a claim must be bound, the pod's own, and usable on this node`() async throws {
     let (folder, log) = (TestFolder(), Logger(label: "test"))
-    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: nil) {
+    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: try .untrusted()) {
       HTTPResponse(status: 200, fields: [:], body: .bytes(Self.object(at: $0.target.path, directory: folder.path).json))
     }
+    let port = try await listener.bind()
     let configuration = """
       current-context: x
       contexts: [{name: x, context: {cluster: c, user: u}}]
-      clusters: [{name: c, cluster: {server: "http://127.0.0.1:\(try await listener.bind())"}}]
+      clusters: [{name: c, cluster: {server: "https://127.0.0.1:\(port)", insecure-skip-tls-verify: true}}]
       users: [{name: u, user: {}}]
       """
     let server = Task { try await listener.run() }

@@ -3,7 +3,6 @@ import HTTP1Client
 import HTTPServer
 import HostEnvironment
 import KubeAPI
-import Linux
 import Logging
 import NIOPosix
 import Synchronization
@@ -88,12 +87,7 @@ import Testing
   }
 
   @Test func `an HTTPS probe speaks HTTP/2 where the server does`() async throws {
-    let certificates = try TestCertificates()
-    try certificates.issueAuthority("own")
-    let files = try ["own.crt", "own.key"].map { String(decoding: try Disk.read(certificates.path($0)), as: UTF8.self) }
-    let tls = TLSSettings(
-      certificateChain: files[0], privateKey: files[1], clientRoots: "", clientCertificates: .ignored)
-    try await withServer(tls: tls) { (port: Int) async throws -> Void in
+    try await withServer(tls: .untrusted()) { (port: Int) async throws -> Void in
       let cases: [(String, ProbeTracker.Outcome)] = [
         ("agent", .success), ("named", .success), ("large", .success),
         ("bad", .failure("HTTP probe failed with statuscode: 503")),

@@ -1,8 +1,13 @@
+import Crypto
+import Foundation
 import HTTPServer
 import KubeAPI
 import KubeClient
 import Logging
+import PKI
+import SwiftASN1
 import Testing
+import X509
 
 @testable import ServiceProxy
 
@@ -23,7 +28,12 @@ import Testing
   @Test func `a new proxy serves old external IPs, then answers health checks, and reports a taken port`() async throws
   {
     let (steps, sink) = AsyncStream<String>.makeStream()
-    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: nil) { request in
+    let (leaf, key) = try CertificateAuthority(commonName: "ca", now: Date(), validity: 3_600)
+      .issue(.init(commonName: "api", hosts: ["127.0.0.1"], isServer: true), now: Date(), validity: 3_600)
+    let tls = TLSSettings(
+      certificateChain: try leaf.serializeAsPEM().pemString, privateKey: key.pemRepresentation, clientRoots: "",
+      clientCertificates: .ignored)
+    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: tls) { request in
       if request.target.path.hasSuffix("/events") {
         sink.yield((try? Value(json: request.body))?["reason"].string ?? "")
       }
@@ -31,10 +41,11 @@ import Testing
       let items = request.target.path.hasSuffix("/services") ? Self.service : ""
       return .text(200, #"{"metadata":{"resourceVersion":"1"},"status":{"allowed":true},"items":[\#(items)]}"#)
     }
+    let port = try await listener.bind()
     let configuration = """
       current-context: x
       contexts: [{name: x, context: {cluster: c, user: u}}]
-      clusters: [{name: c, cluster: {server: "http://127.0.0.1:\(try await listener.bind())"}}]
+      clusters: [{name: c, cluster: {server: "https://127.0.0.1:\(port)", insecure-skip-tls-verify: true}}]
       users: [{name: u, user: {}}]
       """
     var settings = ServiceRouter.Settings(nodeName: "a")

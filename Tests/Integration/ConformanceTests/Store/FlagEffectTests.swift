@@ -70,6 +70,18 @@ extension StoreConformance {
       #expect(isFrequent)
     }
 
+    @Test func batchingAtAnyLoad() throws {
+      let cluster = try StoreCluster(flags: ["--group-commit-interval=1"])
+      func isBatching(_ value: Int) -> Bool {
+        Loopback.get(port: cluster.members[0].clientPort, path: "/metrics")?.contains("martlet_batching \(value)")
+          == true
+      }
+      #expect(waitUntil(seconds: 15) { isBatching(1) })
+      cluster.kill(0)
+      try cluster.start(0, flags: ["--group-commit-interval=0"])
+      #expect(waitUntil(seconds: 15) { isBatching(0) })
+    }
+
     @Test func keepAlives() throws {
       let cluster = try StoreCluster(flags: ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=1ms"])
       let silent = try LoopbackConnection(port: cluster.members[0].clientPort)

@@ -57,8 +57,8 @@ struct MutatingPolicyTests {
       try await mutationsSeeEachOther(client)
       try await parametersAndConditions(client)
       try await failures(client)
-      try await secondRound(client)
       try await connections(client)
+      try await secondRound(client)
       await invalidPolicies(client)
     } catch { Issue.record(error) }
     await server.stop()

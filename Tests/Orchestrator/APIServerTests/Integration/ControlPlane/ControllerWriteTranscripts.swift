@@ -72,6 +72,7 @@ private final class WriteWorld {
       scheduler = SchedulingLoop(client: api, volumeWait: .zero, log: context.log)
       work = try words.dropFirst().map(controller)
       try await api.create(.namespaces, ["metadata": ["name": Value(namespace)]])
+      try await api.create(.serviceAccounts, namespace: namespace, ["metadata": ["name": "default"]])
     case "start": tasks = work.map { Task(operation: $0) }
     case "template": templates[words[0]] = try edited([:], by: command)
     case "put": try await put(type(words[0]), words[1], command)
