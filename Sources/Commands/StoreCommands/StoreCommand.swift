@@ -89,8 +89,8 @@ struct StoreCommand: AsyncParsableCommand {
 
   @Option(
     help: """
-      Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none. Without \
-      the flag, they wait only while the processor is the bottleneck, up to 6 ms.
+      Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none, at most \
+      100. Without the flag, they wait only while the processor is the bottleneck, up to 6 ms.
       """)
   var groupCommitInterval: UInt64?
 

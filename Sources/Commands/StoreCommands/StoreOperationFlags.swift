@@ -108,9 +108,10 @@ extension StoreOperation {
     // etcd's default is effectively unlimited. Values above about a million are capped.
     maximumStreams = Int(min(flags.maxConcurrentStreams, 1 << 20))
     func duration(_ flag: String, _ text: String, atLeast least: Duration) throws -> Duration {
-      guard let value = GoDuration.parse(text), value >= least else {
-        throw UsageFailure("--\(flag) must be a duration of at least \(least), not '\(text)'")
+      guard let value = GoDuration.parse(text) else {
+        throw UsageFailure("--\(flag) must be a duration with a unit, such as 20s or 5m, not '\(text)'")
       }
+      guard value >= least else { throw UsageFailure("--\(flag) must be at least \(least), not '\(text)'") }
       return value
     }
     let progress = try duration(

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Linux
 import Persistence
 import Primitives
 import Replica
@@ -23,6 +24,9 @@ struct SalvageCommand: ParsableCommand {
   var dryRun: Bool = false
 
   func run() throws {
+    guard Disk.kind(Disk.realPath(dataDir) ?? dataDir) == .directory else {
+      throw StartFailure("cannot salvage \(dataDir): it is no directory that can be opened")
+    }
     do { try salvage() } catch { throw StartFailure("cannot salvage \(dataDir)", cause: error) }
   }
 
