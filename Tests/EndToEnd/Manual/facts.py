@@ -163,9 +163,10 @@ class Facts(unittest.TestCase):
         self.assertEqual(in_code.items() - listed.items(), set())
         self.assertGreater(len(in_code), 20)
 
-    def test_the_plot_is_current(self):
-        plot = subprocess.check_output(ROOT / "Scripts/measure/plot-headline")
-        self.assertTrue(plot == (ROOT / "Docs/Start/Headline.svg").read_bytes(), "see Scripts/measure/plot-headline")
+    def test_the_plots_are_current(self):
+        for name in "Headline", "Latency":
+            script = f"Scripts/measure/plot-{name.lower()}"
+            self.assertTrue(subprocess.check_output(ROOT / script) == (ROOT / f"Docs/Start/{name}.svg").read_bytes(), f"see {script}")
 
 
 if __name__ == "__main__":
