@@ -98,7 +98,7 @@ extension BatchWait {
       }
       waiting += arrivals.count { $0 <= now }
       arrivals.removeAll { $0 <= now }
-      if waiting > 0, pace.decide(for: waiting, within: isPaced ? .saturated : .zero, at: at(now)) == .ask {
+      if waiting > 0, isPaced ? pace.decide(for: waiting, within: .saturated, at: at(now)) == .ask : question == nil {
         pace.asked(for: waiting, at: at(now))
         question = (waiting, now + 200)
         waiting = 0
