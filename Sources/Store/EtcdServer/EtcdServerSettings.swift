@@ -67,8 +67,6 @@ public struct EtcdServerSettings: Sendable {
   public var watchProgressInterval = Duration.seconds(600)
   /// Gives memory that has fallen free back to the system, when a client asks to defragment. May take a while.
   public var releaseMemory: @Sendable () -> Void = {}
-  /// The longest that a busy event loop collects reads for one ReadIndex round: see `ReadWindow`. Zero turns that off.
-  public var longestReadWindow: Duration = ReplicaSettings.defaultGroupCommitInterval
 }
 
 /// Every bound of the client port, and why.

@@ -10,15 +10,15 @@
 /// both. The member is saturated while one of the threads that carry requests
 ///
 /// - is nearly always busy, or
-/// - is often busy, and waits long for a core each time that it wakes up.
+/// - is often busy and waits long for a core each time that it wakes up, while the member's cores are seldom idle.
 ///
-/// Batching lowers both figures, so saturation ends at lower bounds than it begins at. It begins only after two samples
-/// in a row, so that a burst of handshakes or a pause of the machine delays nobody afterwards.
+/// Batching eases all three figures, so saturation ends at laxer bounds than it begins at. It begins and ends only after
+/// two samples in a row, so that a burst of handshakes or a pause of the machine changes nothing.
 ///
 /// # An example
 /// Three members and their clients share two cores. One sequential client and 1,000 other puts a second keep the
-/// leader's event loop busy two thirds of the time, and it waits 50 µs for a core: no saturation. A thousand sequential
-/// clients keep it no busier, but it waits 200 µs: the member is saturated.
+/// leader's event loop busy two thirds of the time, but the cores are a fifth idle: no saturation. A thousand
+/// sequential clients keep it no busier, but leave no core idle: the member is saturated.
 struct Saturation {
   /// A thread's counters, from `/proc/PID/task/TID/schedstat`, or their growth during a sample.
   struct ThreadTimes: Equatable {
@@ -36,17 +36,20 @@ struct Saturation {
   }
 
   struct Bounds {
-    static let beginning: Bounds = Bounds(alwaysBusyPercent: 90, oftenBusyPercent: 45, longWaitNanoseconds: 100_000)
-    static let ending: Bounds = Bounds(alwaysBusyPercent: 70, oftenBusyPercent: 25, longWaitNanoseconds: 50_000)
+    static let beginning: Bounds = Bounds(
+      alwaysBusyPercent: 90, oftenBusyPercent: 35, longWaitNanoseconds: 100_000, seldomIdlePercent: 5)
+    static let ending: Bounds = Bounds(
+      alwaysBusyPercent: 70, oftenBusyPercent: 20, longWaitNanoseconds: 50_000, seldomIdlePercent: 30)
 
     let alwaysBusyPercent: UInt64
     let oftenBusyPercent: UInt64
     let longWaitNanoseconds: UInt64
+    let seldomIdlePercent: UInt64
 
-    func areReached(by thread: ThreadTimes, inNanoseconds elapsed: UInt64) -> Bool {
+    func areReached(by thread: ThreadTimes, idlePercent: UInt64, inNanoseconds elapsed: UInt64) -> Bool {
       let busyPercent: UInt64 = (thread.runningNanoseconds + thread.waitingNanoseconds) * 100 / max(elapsed, 1)
       let waitsLong: Bool = thread.waitingNanoseconds / max(thread.timeSlices, 1) >= longWaitNanoseconds
-      return busyPercent >= (waitsLong ? oftenBusyPercent : alwaysBusyPercent)
+      return busyPercent >= (waitsLong && idlePercent <= seldomIdlePercent ? oftenBusyPercent : alwaysBusyPercent)
     }
   }
 
@@ -55,10 +58,14 @@ struct Saturation {
   private var wasReached: Bool = false
 
   /// Takes what each thread has done since the last sample.
-  mutating func sampled(_ threads: [ThreadTimes], inNanoseconds elapsed: UInt64) {
+  ///
+  /// - Parameter idlePercent: the share of that time in which the member could have had a core.
+  mutating func sampled(_ threads: [ThreadTimes], idlePercent: UInt64, inNanoseconds elapsed: UInt64) {
     let bounds: Bounds = isSaturated ? .ending : .beginning
-    let isReached: Bool = threads.contains { bounds.areReached(by: $0, inNanoseconds: elapsed) }
-    isSaturated = isReached && wasReached
+    let isReached: Bool = threads.contains {
+      bounds.areReached(by: $0, idlePercent: idlePercent, inNanoseconds: elapsed)
+    }
+    if isReached == wasReached { isSaturated = isReached }
     wasReached = isReached
   }
 }

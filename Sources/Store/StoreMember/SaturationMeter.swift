@@ -28,14 +28,19 @@ enum SaturationMeter {
     var saturation: Saturation = Saturation()
     var last: (at: Instant, cpuNanoseconds: UInt64) = (ReplicaService.now, cpuNanoseconds)
     var lastTimes: [String: Saturation.ThreadTimes] = [:]
+    var lastCores: CoreTimes?
     while (try? await Task.sleep(for: lastTimes.isEmpty ? Limits.quietInterval : Limits.interval)) != nil {
       let (now, used): (Instant, UInt64) = (ReplicaService.now, cpuNanoseconds)
       let elapsed: UInt64 = now.nanoseconds(since: last.at)
       let isQuiet: Bool = (used - last.cpuNanoseconds) * 100 < elapsed * Limits.quietPercent
       let times: [String: Saturation.ThreadTimes] = isQuiet ? [:] : read(files)
-      saturation.sampled(times.compactMap { file, new in lastTimes[file].map(new.since) }, inNanoseconds: elapsed)
+      let cores: CoreTimes? =
+        isQuiet ? nil : CoreTimes { (try? Disk.read($0)).map { String(decoding: $0, as: UTF8.self) } }
+      saturation.sampled(
+        times.compactMap { file, new in lastTimes[file].map(new.since) },
+        idlePercent: lastCores.flatMap { cores?.idlePercent(since: $0) } ?? 0, inNanoseconds: elapsed)
       replica.batchWait = saturation.isSaturated ? wait : .zero
-      (last, lastTimes) = ((now, used), times)
+      (last, lastTimes, lastCores) = ((now, used), times, cores)
     }
   }
 

@@ -10,7 +10,9 @@ extension BatchWait {
 
 /// When linearizable reads are asked for: few at once, many together, and nobody for the sake of waiting.
 @Suite struct ReadPaceTests {
-  private static func at(_ microseconds: Int) -> Instant { Instant(nanoseconds: UInt64(1_000_000_000 + microseconds * 1_000)) }
+  private static func at(_ microseconds: Int) -> Instant {
+    Instant(nanoseconds: UInt64(1_000_000_000 + microseconds * 1_000))
+  }
 
   @Test("A few reads are asked for as soon as the last ones are answered")
   func few() {
@@ -52,8 +54,8 @@ extension BatchWait {
 
   @Test("No read waits longer than the member allows, behind many reads or beside slow clients")
   func spareTime() {
-    var pace = ReadPace(longestWindow: .milliseconds(6))
-    for read in 1...640 { pace.noteTurnaround(from: Self.at(-100_000), to: Self.at(read - 640)) }
+    var pace = ReadPace()
+    for read in 1...640 { pace.noteTurnaround(from: Self.at(-100_000), to: Self.at(read - 640), within: .saturated) }
     pace.asked(for: 300, at: Self.at(0))
     pace.answered(askedAt: Self.at(0), at: Self.at(200))
     #expect(pace.decide(for: 1, within: .zero, at: Self.at(200)) == .ask)
@@ -74,7 +76,9 @@ extension BatchWait {
     #expect(pace.decide(for: 1_000, within: .saturated, at: Self.at(3_000)) == .wait(until: Self.at(5_000)))
   }
 
-  @Test("Clients that wait for their answers get as many as if each question followed the last one", arguments: [4, 8, 12, 31, 64, 300])
+  @Test(
+    "Clients that wait for their answers get as many as if each question followed the last one",
+    arguments: [4, 8, 12, 31, 64, 300])
   func closedLoop(clients: Int) {
     let paced = Self.reads(ofClients: clients, isPaced: true)
     let unpaced = Self.reads(ofClients: clients, isPaced: false)

@@ -12,8 +12,11 @@ import Testing
 
   /// The window in microseconds, `pause` after 640 socket reads that came `gap` apart.
   private static func window(gap: Int, pause: Int = 0, longest: Int = 6, turnaround: (Int) -> Int) -> Int {
-    var pace = ReadPace(longestWindow: .milliseconds(longest))
-    for read in 1...640 { pace.noteTurnaround(from: at(read * gap - turnaround(read)), to: at(read * gap)) }
+    var pace = ReadPace()
+    let wait = BatchWait(nanoseconds: UInt64(longest) * 1_000_000)
+    for read in 1...640 {
+      pace.noteTurnaround(from: at(read * gap - turnaround(read)), to: at(read * gap), within: wait)
+    }
     let now = at(640 * gap + pause)
     pace.asked(for: 1, at: now)
     pace.answered(askedAt: now, at: now)

@@ -12,16 +12,16 @@ import Testing
   private static let idle = thread(ran: 0, waited: 0, slices: 1)
   private static let crowded = thread(ran: 27, waited: 39, slices: 200)
 
-  private static func verdicts(_ samples: [Saturation.ThreadTimes]) -> [Bool] {
+  private static func verdicts(_ samples: [Saturation.ThreadTimes], idlePercent: UInt64 = 0) -> [Bool] {
     var saturation = Saturation()
     return samples.map { sample in
-      saturation.sampled([idle, sample], inNanoseconds: 100_000_000)
+      saturation.sampled([idle, sample], idlePercent: idlePercent, inNanoseconds: 100_000_000)
       return saturation.isSaturated
     }
   }
 
   @Test(arguments: [
-    ("a sequential client beside a crowd, on shared cores", thread(ran: 37, waited: 30, slices: 620), false),
+    ("short waits for a core", thread(ran: 37, waited: 30, slices: 620), false),
     ("large responses on a core of its own", thread(ran: 70, waited: 0, slices: 20), false),
     ("little work beside busy neighbours", thread(ran: 5, waited: 20, slices: 50), false),
     ("a thousand clients on shared cores", crowded, true),
@@ -37,9 +37,10 @@ import Testing
   }
 
   @Test func `saturation outlasts what batching saves, and ends with the load`() {
-    let batched = Self.thread(ran: 22, waited: 19, slices: 270)
+    let batched = Self.thread(ran: 15, waited: 15, slices: 200)
     #expect(Self.verdicts([batched, batched]) == [false, false])
-    #expect(Self.verdicts([Self.crowded, Self.crowded, batched, Self.idle]) == [false, true, true, false])
+    #expect(
+      Self.verdicts([Self.crowded, Self.crowded, batched, Self.idle, Self.idle]) == [false, true, true, true, false])
   }
 
   @Test func `the kernel's counters are read`() throws {
@@ -48,5 +49,22 @@ import Testing
     #expect(later.since(earlier) == Self.thread(ran: 4, waited: 7, slices: 7))
     #expect(earlier.since(later) == Saturation.ThreadTimes())
     #expect(Saturation.ThreadTimes(schedstat: "1 x 3") == nil)
+  }
+
+  @Test func `waiting beside idle cores is no saturation`() {
+    #expect(Self.verdicts([Self.crowded, Self.crowded], idlePercent: 20) == [false, false])
+  }
+
+  @Test func `only the cores that the member may use count as idle`() {
+    func times(_ idle: Int, _ busy: Int) -> CoreTimes {
+      let files = [
+        "/proc/self/status": "Name:\tmartlet\nCpus_allowed_list:\t0,2-3\n",
+        "/proc/stat": "cpu  9 9 9 9 9 9 9 9\ncpu0 \(busy) 0 0 0 0 0 0 0\ncpu1 0 0 0 \(idle) 0 0 0 0\n"
+          + "cpu2 \(busy) 0 0 0 0 0 0 0\ncpu3 0 0 0 0 \(idle) 0 0 0\n",
+      ]
+      return CoreTimes { files[$0] }
+    }
+    #expect(times(20, 20).idlePercent(since: times(10, 10)) == 33)
+    #expect(CoreTimes { _ in nil }.idlePercent(since: times(10, 10)) == 0)
   }
 }

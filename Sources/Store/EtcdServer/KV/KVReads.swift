@@ -27,7 +27,7 @@ final class KVReads {
   private var waiting = ReadGroup()
   /// Groups whose round is under way.
   private var pending = PendingReplies<ReadGroup>(for: .reads)
-  private var pace: ReadPace
+  private var pace: ReadPace = ReadPace()
 
   /// Reads that were answered and are not yet in the duration metrics.
   private var answered = ReadTally()
@@ -41,7 +41,6 @@ final class KVReads {
     responder = context.responder
     pacer = context.pacer
     tick = context.tick
-    pace = ReadPace(longestWindow: context.settings.longestReadWindow)
     authenticator = context.authenticator
     self.largeReads = largeReads
   }
@@ -96,7 +95,7 @@ final class KVReads {
   /// Measures how soon a client sends again after its responses.
   func didRead(_ connection: GRPCServerConnection) {
     guard let answeredAt = connection.clientSocket?.answeredAt.take() else { return }
-    pace.noteTurnaround(from: answeredAt, to: connection.receivedAt)
+    pace.noteTurnaround(from: answeredAt, to: connection.receivedAt, within: front.batchWait)
   }
 
   /// Begins a ReadIndex round for the waiting reads, if it is time.

@@ -28,10 +28,7 @@ struct ReadPace {
   /// The most reads that were here at once: those asked for, and those that waited behind them. Falls slowly.
   private var together = 0
   private var roundTrip: RoundTrip = RoundTrip()
-  private var window: ReadWindow
-
-  /// - Parameter longestWindow: the limit of `ReadWindow`; with zero it never opens.
-  init(longestWindow: Duration = .zero) { window = ReadWindow(longest: longestWindow) }
+  private var window: ReadWindow = ReadWindow()
 
   enum Decision: Equatable {
     case ask
@@ -71,8 +68,8 @@ struct ReadPace {
   }
 
   /// Takes the time from a connection's responses to the next read on it.
-  mutating func noteTurnaround(from answeredAt: Instant, to now: Instant) {
-    window.note(answeredAt: answeredAt, readAt: now)
+  mutating func noteTurnaround(from answeredAt: Instant, to now: Instant, within wait: BatchWait) {
+    window.note(answeredAt: answeredAt, readAt: now, within: wait)
   }
 
   enum Limits {

@@ -27,7 +27,6 @@ struct ReadWindow {
     static let shortestNanoseconds: UInt64 = 500_000
   }
 
-  private let longestNanoseconds: UInt64
   /// The least time between two rounds; zero while the window is closed.
   private var nanoseconds: UInt64 = 0
   /// When the last mean was taken.
@@ -36,16 +35,14 @@ struct ReadWindow {
   private var count: UInt64 = 0
   private var sum: UInt64 = 0
 
-  init(longest: Duration) { longestNanoseconds = longest.wholeNanoseconds }
-
   /// Takes the turnaround of a connection that is read for the first time since its responses were written.
-  mutating func note(answeredAt: Instant, readAt now: Instant) {
-    guard now > answeredAt else { return }
+  mutating func note(answeredAt: Instant, readAt now: Instant, within wait: BatchWait) {
+    guard wait != .zero, now > answeredAt else { return }
     // The cap keeps a connection that was idle for minutes from outweighing the others.
-    sum += min(now.nanoseconds(since: answeredAt), 2 * Limits.windowsPerTurnaround * longestNanoseconds)
+    sum += min(now.nanoseconds(since: answeredAt), 2 * Limits.windowsPerTurnaround * wait.nanoseconds)
     count += 1
     guard count == Limits.samples else { return }
-    let wanted: UInt64 = min(sum / count / Limits.windowsPerTurnaround, longestNanoseconds)
+    let wanted: UInt64 = sum / count / Limits.windowsPerTurnaround
     nanoseconds = wanted >= Limits.shortestNanoseconds && isRecent(at: now) ? wanted : 0
     (measuredAt, count, sum) = (now, 0, 0)
   }
