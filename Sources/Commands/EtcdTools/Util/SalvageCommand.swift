@@ -1,4 +1,5 @@
 import ArgumentParser
+import Glibc
 import Linux
 import Persistence
 import Primitives
@@ -24,13 +25,13 @@ struct SalvageCommand: ParsableCommand {
   var dryRun: Bool = false
 
   func run() throws {
-    guard Disk.kind(Disk.realPath(dataDir) ?? dataDir) == .directory else {
-      throw StartFailure("cannot salvage \(dataDir): it is no directory that can be opened")
-    }
-    do { try salvage() } catch { throw StartFailure("cannot salvage \(dataDir)", cause: error) }
+    do { try salvage() } catch let error as PersistenceError where error.code == .locked {
+      throw StartFailure("a member is using \(dataDir); stop it first").caused(by: error)
+    } catch { throw StartFailure("cannot salvage \(dataDir)", cause: error) }
   }
 
   private func salvage() throws {
+    _ = try Descriptor(opening: dataDir, O_RDONLY | O_DIRECTORY)
     let (log, fileSystem): (String, LinuxFileSystem) = (try StoreLogPlace.directory(of: dataDir), LinuxFileSystem())
     // Locking would create a folder that is missing.
     _ = try fileSystem.list(log)

@@ -37,7 +37,8 @@ extension LogRemains {
     // A complete log keeps the doubt of an earlier crash.
     var next: HighWaterMark = verdict == .complete ? mark ?? end : end
     (next.generation, next.offset, next.lastIndex, next.isClosed) = (end.generation, end.offset, end.lastIndex, true)
-    if isInDoubt { next.doubtTerm = hardState.term }
+    // An operator has put the copy in place, so it waits for absent voters no longer than a torn write does.
+    if isInDoubt { (next.doubtTerm, next.isTorn) = (hardState.term, verdict == .copied) }
     try next.write(to: markPath, on: fileSystem)
     try fileSystem.perform([.syncDirectory(path: folder)])
     try fileSystem.replace(

@@ -29,8 +29,9 @@ extension ReplicaCore {
   var waitReason: String? {
     if repair.awaitedVoters.isEmpty { return nil }
     let limit: String = waitLimit.map { "for up to \($0) once a majority runs" } ?? "without a time limit"
-    return "this member's last write was \(repair.isTorn ? "torn" : "damaged") in a crash; before it votes it waits "
-      + "\(limit) to hear from \(awaitedNames), which may have the only copy"
+    let cause: String = repair.isTorn ? "torn, by a crash or by copying its files" : "damaged in a crash"
+    return "this member's last write was \(cause); before it votes it waits \(limit) to hear from \(awaitedNames), "
+      + "which may have the only copy"
   }
 
   /// The voters for whom this member waits until they return, or until an operator deletes its high-water mark.
@@ -47,8 +48,8 @@ extension ReplicaCore {
     if raft.hasStoppedWaiting, !repair.hasStoppedWaiting, !repair.awaitedVoters.isEmpty {
       effects.warnings.append(
         ReplicaWarning(
-          "going on without {members}: this member takes its torn last write for unacknowledged, and votes again. The "
-            + "bytes stay in {files}", ["members": awaitedNames, "files": wal.droppedTailsPattern]))
+          "going on without {members}: this member takes its torn last write for unacknowledged, and votes again. Any "
+            + "torn bytes stay in {files}", ["members": awaitedNames, "files": wal.droppedTailsPattern]))
     }
     repair.hasStoppedWaiting = raft.hasStoppedWaiting
     let awaited: [NodeID] = leader != nil || raft.hasStoppedWaiting ? [] : raft.awaitedVoters

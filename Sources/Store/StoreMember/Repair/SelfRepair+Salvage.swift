@@ -27,7 +27,8 @@ extension SelfRepair {
       guard !hasPeers || origin == .copy else { return false }
       // The peers are asked only once, because they may all be such copies.
       if hasPeers, refusal == nil, let barrier = try? await barrier(from: peerURLs, isRepeated: false) {
-        try putAside(damage, as: .damaged, until: barrier)
+        log.warning("the files look like a copy of a running member, so the running majority replaces them")
+        try putAside(nil, as: .damaged, until: barrier)
         return true
       }
       log.warning(

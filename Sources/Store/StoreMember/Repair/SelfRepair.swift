@@ -113,8 +113,10 @@ struct SelfRepair {
 
   /// Puts the files aside, so that the member starts empty and catches up to `barrier`. The barrier is valid only if the
   /// caller has held the lock since before it was requested.
+  ///
+  /// - Parameter damage: nil for a copy of a running member, which is no fault of the disk.
   @discardableResult
-  func putAside(_ damage: PersistenceError, as kind: DamagedFiles.Kind, until barrier: ClusterPosition) throws
+  func putAside(_ damage: PersistenceError?, as kind: DamagedFiles.Kind, until barrier: ClusterPosition) throws
     -> [String]
   {
     var barrier: ClusterPosition = barrier
@@ -124,7 +126,7 @@ struct SelfRepair {
     barrier.identity.member = own.id
     let deleted: [String] = kind == .damaged ? try files.deleteIfDiskIsFull() : []
     if !deleted.isEmpty { log.warn(.damagedFilesDeleted(deleted)) }
-    try history.record(damage)
+    if let damage { try history.record(damage) }
     let kept: [String] = try files.putAside(as: kind)
     try files.keepAside(until: barrier)
     log.warning(

@@ -61,7 +61,11 @@ extension SimulatedWorld {
     let member: Member = members[copy.member]
     guard member.life == copy.life, !member.isDamaged, !member.mayFail, let counters = member.running?.status.counters
     else { return false }
-    return counters.snapshotsTaken <= copy.counters.snapshotsTaken + 1
+    // The second new snapshot replaces the listed one before the member counts it.
+    let newer: Int = member.disk.paths.count {
+      $0.hasPrefix("/data/snap/") && $0.hasSuffix(".snapshot") && $0 > copy.snapshot
+    }
+    return counters.snapshotsTaken <= copy.counters.snapshotsTaken + 1 && newer < 2
       && counters.snapshotsInstalled == copy.counters.snapshotsInstalled && !member.rotten.contains(copy.snapshot)
   }
 
@@ -69,9 +73,11 @@ extension SimulatedWorld {
     let subject: String = "a copy of the running member \(members[copy.member].id)"
     if (try? log(of: copy.member, on: copy.target.durableImage())) == nil {
       let files: DamagedFiles = DamagedFiles(data: "/data", log: "/data/wal", fileSystem: copy.target)
-      guard let remains = try? files.remains(mayBeCopy: true), remains.verdict != .incomplete else {
-        throw Violation("\(subject) is refused", now)
+      let remains: LogRemains
+      do { remains = try files.remains(mayBeCopy: true) } catch {
+        throw Violation("\(subject) is refused: \(error)", now)
       }
+      guard remains.verdict != .incomplete else { throw Violation("\(subject) lacks \(remains.loss)", now) }
       try files.salvage(remains, settings: salvageSettings)
       report.unevenCopies += 1
     }
