@@ -165,7 +165,7 @@ folder("Sources/Store") {
   library("StoreMember", strict + unoptimized)
     .uses("CMalloc DNS Diagnostics EtcdMessages EtcdMove EtcdProto EtcdServer EtcdStorage EtcdTransport Linux MVCC")
     .uses("PeerTransport Persistence Primitives Replica TextFiles TransportSecurity CStateHeap CThreadCache Prometheus")
-    .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix Yams Archive LargeFiles")
+    .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix Yams Archive LargeFiles Raft")
 }
 
 folder("Sources/Orchestrator/API") {
@@ -181,6 +181,7 @@ folder("Sources/Orchestrator/API") {
     .uses("CEL KubeAPI Primitives Patterns CommonKinds KubeDiscovery KubeSchema")
   library("KubeYAML").uses("KubeAPI TextFiles Yams")
   library("ClusterHealth", strict + optimizedForSize).uses("KubeAPI")
+  library("LocalVolumeRules", strict + optimizedForSize).uses("KubeAPI Primitives")
   library("ClusterSettings", strict + staysOnExecutor + unoptimized).uses("Primitives Crypto")
   library("KubeClient", looseImports + inlinable)
     .uses("HostEnvironment KubeAPI KubeYAML EventLoops HTTP1Client Prometheus TextFiles Linux Primitives HTTPServer")
@@ -217,7 +218,7 @@ folder("Sources/Orchestrator/ControlPlane") {
   // The linker keeps the first copy of each helper that the compiler generates, such as the one that copies a `Value`,
   // and takes modules in alphabetical order. So the first module must be an optimized one.
   library("APICensus", strict + noExclusivityChecks + staysOnExecutor)
-    .uses("HostEnvironment KubeAPI KubeKinds KubeSchema RequestHandlers ClusterHealth")
+    .uses("HostEnvironment KubeAPI KubeKinds KubeSchema RequestHandlers ClusterHealth LocalVolumeRules")
   library("APIServer", strict + unoptimized + staysOnExecutor)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Prometheus CWebPage EtcdWire Scheduler EventLoops TextFiles KubeKinds Linux Reachability KubeClient X509")
@@ -226,6 +227,7 @@ folder("Sources/Orchestrator/ControlPlane") {
   library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
     .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema TLSTrust")
+    .uses("LocalVolumeRules")
   library("Manifests", looseImports + optimizedForSize)
     .uses("Primitives KubeAPI KubeYAML KubeClient TextFiles Crypto Logging")
 }
@@ -249,7 +251,7 @@ folder("Sources/Orchestrator/Node") {
     .uses("HostEnvironment Primitives KubeAPI KubeYAML KubeClient HTTP1Client HTTP2 HTTPServer CLinux Prometheus")
     .uses("Netfilter PKI SPDY TextFiles ClusterDNS Containers Images KubeKinds Linux NodeNetwork PluginRPC")
     .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1 CommonKinds KubeSchema TLSTrust")
-    .uses("Diagnostics NIOHTTP1 NIOTLS")
+    .uses("Diagnostics NIOHTTP1 NIOTLS LocalVolumeRules")
 }
 
 folder("Sources/Cluster") {
@@ -267,7 +269,8 @@ folder("Sources/Cluster") {
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging LargeFiles")
   library("PastObjects", strict + unoptimized)
     .uses("Archive Backup EtcdMessages EtcdProto EtcdTransport KubeAPI KubeKinds KubeSchema KubeYAML Linux Machines")
-    .uses("MVCC Persistence Primitives Replica RequestHandlers StoreMember")
+    .uses("MVCC Persistence Primitives Replica RequestHandlers StoreMember LocalVolumeRules Diagnostics")
+    .uses("SnapshotStorage")
   library("Doctor", looseImports + unoptimized)
     .uses("CLinux ClusterDNS ClusterPlan DNS HTTP1Client KubeAPI KubeClient Linux Machines NodeAgent NodeNetwork")
     .uses("Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL TLSTrust")
@@ -308,7 +311,7 @@ folder("Sources/Commands") {
     .uses("APIServer Backup ClusterPlan Diagnostics EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("OrchestratorCommands Primitives StoreCommands StoreMember Supervisor Doctor SnapshotStorage EtcdTools")
     .uses("ArgumentParser Logging DeclaredFlags RequestHandlers KubeSchema KubeYAML TextFiles Archive PastObjects")
-    .uses("Replica")
+    .uses("NodeAgent")
   program("martlet-store", link: hasSharedRuntime ? [] : selfContained).uses("StoreCommands")
   program("martlet", link: selfContained).uses("ClusterCommands")
   program("martlet-sim", strict + unoptimized).uses("Primitives Simulator ArgumentParser")
@@ -341,7 +344,7 @@ folder("Tests/Cluster") {
     .uses("ClusterPlan Primitives Supervisor TestKit KubeAPI Linux Machines NodeAgent PKI X509 RequestHandlers")
   tests("BackupTests").uses("Backup SnapshotStorage TestKit ObjectStorage")
   tests("PastObjectsTests").uses("KubeAPI KubeYAML PastObjects Primitives")
-  tests("DoctorTests").uses("ClusterPlan Doctor NodeNetwork Primitives")
+  tests("DoctorTests").uses("ClusterPlan Doctor NodeNetwork Primitives SnapshotStorage")
 }
 
 folder("Tests/Commands") {
@@ -389,6 +392,7 @@ folder("Tests/Orchestrator") {
     .uses("HostEnvironment KubeAPI NodeAgent Netfilter CLinux HTTP1Client HTTPServer TestKit martlet-shim-fixture DNS")
     .uses("SPDY ClusterDNS Containers Images KubeClient Linux Primitives HTTP2 PluginRPC VolumeMounts Devices CRIProto")
     .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy PKI SwiftASN1 X509 Crypto")
+    .uses("LocalVolumeRules")
 }
 
 folder("Tests/Shared") {
@@ -406,7 +410,7 @@ folder("Tests/Shared") {
 folder("Tests/Store") {
   tests("StoreMemberTests")
     .uses("EtcdMessages EtcdProto EtcdTransport Persistence Primitives StoreMember TestKit CStateHeap CThreadCache")
-    .uses("Logging SwiftProtobuf")
+    .uses("Logging SwiftProtobuf Replica SnapshotStorage")
   tests("RaftTests", data: ["Golden"]).uses("Primitives Raft TestKit")
   tests("MVCCTests", data: ["Golden"]).uses("Primitives EtcdWire MVCC TestKit")
   tests("PersistenceTests", data: ["Golden"]).uses("Primitives Raft Persistence SimulatedStorage TestKit")

@@ -1,5 +1,4 @@
 import ClusterPlan
-import Diagnostics
 import Foundation
 import KubeAPI
 import KubeClient
@@ -19,7 +18,7 @@ public struct ClusterRestore {
   public let directory: String
   /// The client ports of the store members that a fresh `martlet up` starts.
   public let storePorts: [Int]
-  public let bump: Int64
+  public var bump: Int64
 
   public init(directory: String, storePorts: [Int], bump: Int64) {
     self.directory = directory
@@ -27,63 +26,19 @@ public struct ClusterRestore {
     self.bump = bump
   }
 
-  /// - Parameter path: absolute; an archive, or a snapshot of the store alone.
   /// - Returns: the restored cluster's first revision, and the folder that holds the replaced files, if any.
-  public func run(from path: String) throws -> (revision: Int64, aside: String?) {
+  public func install(_ backup: ClusterBackup) throws -> (revision: Int64, aside: String?) {
     try checkNothingRuns()
-    let archive = try SnapshotArchive.isStoreSnapshot(path) ? nil : SnapshotArchive(path: path)
-    let keys = try archive?.verify()
-    if archive == nil { try checkStoreSnapshot(path) }
-    return try install(path, keys: keys, network: archive?.manifest.network?.object) { staging in
-      let extracted = "\(staging)/\(SnapshotArchive.storeName)"
-      try archive?.extractStore(to: extracted)
-      return archive == nil ? path : extracted
-    }
-  }
-
-  /// The files that the store's members archive beside their changes, by their paths in the data directory.
-  public static let archivedFiles: [String] =
-    (ClusterKeys.required + ClusterKeys.optional).map { "pki/" + $0 } + [MachineState.fileName]
-
-  /// Restores a state that was replayed from the archive of changes.
-  ///
-  /// - Parameter files: the `archivedFiles` that belong to it; none from the archive of a stand-alone store.
-  public func run(replayed path: String, files: [String: [UInt8]]) throws -> (revision: Int64, aside: String?) {
-    var texts: [String: String] = [:]
-    for (name, bytes) in files where name.hasPrefix("pki/") {
-      texts[String(name.dropFirst("pki/".count))] = String(decoding: bytes, as: UTF8.self)
-    }
-    let keys: ClusterKeys? = try? ClusterKeys(files: texts)
-    guard keys != nil || (try? ClusterKeys(dataDirectory: directory)) != nil else {
-      throw StartFailure(
-        "the archive has no keys of a cluster for that moment, and \(directory)/pki lacks them: copy that directory "
-          + "from a control-plane machine or a snapshot")
-    }
-    let machine: Value? = files[MachineState.fileName].flatMap { try? Value(json: $0) }
-    if keys != nil, machine?.object == nil {
-      // The archive may be the only copy of the cluster, so the restore goes on.
-      printError(
-        "martlet: warning: the archive's \(MachineState.fileName) is missing or damaged, so the cluster gets the default "
-          + "address ranges. If it had others, copy \"network\" from another machine's file before 'martlet up'")
-    }
-    let network: Value? = machine?.find("network")
-    return try install("the archive", keys: keys, network: keys == nil ? nil : network) { _ in path }
-  }
-
-  /// - Parameters:
-  ///   - keys: nil keeps the machine's keys and ranges.
-  ///   - store: returns the path of the store's snapshot, which it may write into the staging folder.
-  private func install(
-    _ origin: String, keys: ClusterKeys?, network: Value?, store: (_ staging: String) throws -> String
-  ) throws -> (revision: Int64, aside: String?) {
-    let machine = try machineWithoutStore(network: network, replacesNetwork: keys != nil)
+    try backup.checkKeys(beside: directory)
+    let (origin, keys): (String, ClusterKeys?) = (backup.origin, backup.keys)
+    let machine = try machineWithoutStore(network: backup.network, replacesNetwork: keys != nil)
     let staging = try StagingFolder(in: directory)
     defer { staging.remove() }
     // Keeps `martlet up` out until this process ends.
     guard try Preflight.tryLock(directory) == nil else { throw isRunning }
     let revision: Int64
     do {
-      revision = try foundMembers(from: store(staging.path), in: staging.path + "/store")
+      revision = try foundMembers(from: backup.store, in: staging.path + "/store")
       try keys?.write(dataDirectory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
       try SecretFiles(directory: staging.path + "/store").sync()
@@ -107,21 +62,6 @@ public struct ClusterRestore {
 
   private var isRunning: StartFailure {
     StartFailure("a cluster is running in \(directory); stop it first: martlet down --data-dir \(directory)")
-  }
-
-  private func checkStoreSnapshot(_ path: String) throws {
-    let file = try ClientSnapshotFile(path)
-    guard file.hasChecksum else {
-      throw StartFailure("\(path) is truncated or not a snapshot: it has no SHA-256 at its end; use another snapshot")
-    }
-    do { try file.verify(skipsHashCheck: false) } catch {
-      throw StartFailure("\(path) is damaged: it does not match the SHA-256 at its end; use another snapshot")
-    }
-    guard (try? ClusterKeys(dataDirectory: directory)) != nil else {
-      throw StartFailure(
-        "\(path) holds only the store, and \(directory)/pki lacks the cluster's keys: copy that directory from a "
-          + "control-plane machine, or restore a file from 'martlet snapshot save'")
-    }
   }
 
   /// The new text of `machine.json`. It keeps the nodes' names and addresses, and drops the machine's membership in the

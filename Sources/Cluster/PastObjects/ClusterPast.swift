@@ -11,6 +11,17 @@ import Replica
 import RequestHandlers
 import StoreMember
 
+/// A cluster's histories in an archive.
+public struct ClusterArchive: Sendable {
+  public let source: ArchiveSource
+  /// See `ArchiveSource.lineage`.
+  let lineage: [ArchiveCatalog]
+
+  public init(_ catalog: ArchiveCatalog, of source: ArchiveSource, scratch: Scratch) async throws {
+    (self.source, lineage) = (source, try await source.lineage(of: catalog, scratch: scratch))
+  }
+}
+
 /// Reads past objects from a snapshot or from the archive of changes, with the cluster's encryption keys.
 public struct ClusterPast: Sendable {
   /// One change of one object.
@@ -28,16 +39,20 @@ public struct ClusterPast: Sendable {
   private static let keyFile: String = "pki/encryption-config.yaml"
 
   private let keyFiles: [(name: String, bytes: [UInt8])]
-  private let scratch: String
+  public let scratch: Scratch
 
   /// - Parameters:
+  ///   - dataDirectory: nil for a fresh machine.
   ///   - keyFile: an encryption configuration beside that of the data directory.
-  ///   - scratch: a folder for temporary files.
-  public init(dataDirectory: String, keyFile: String?, scratch: String) throws {
-    let paths: [String] = [keyFile].compactMap(\.self) + ["\(dataDirectory)/\(Self.keyFile)"].filter(Disk.exists)
+  public init(dataDirectory: String?, keyFile: String?, scratch: Scratch) throws {
+    let own: String? = dataDirectory.map { "\($0)/\(Self.keyFile)" }.flatMap { Disk.exists($0) ? $0 : nil }
+    let paths: [String] = [keyFile, own].compactMap(\.self)
     do { keyFiles = try paths.map { ($0, try Disk.read($0)) } } catch { throw StartFailure(cause: error) }
     self.scratch = scratch
   }
+
+  /// Whether the machine's own encryption configurations are well-formed.
+  public var isUsable: Bool { (try? values()) != nil }
 
   /// - Parameter own: the encryption configuration that the snapshot or the archive holds.
   func values(beside own: [UInt8]? = nil) throws -> StoredValueReader {
@@ -46,25 +61,22 @@ public struct ClusterPast: Sendable {
 
   /// Calls `body` with the state in a snapshot of the cluster or of its store. Blocks.
   public func read<Outcome>(snapshot path: String, _ body: (PastState) throws -> Outcome) throws -> Outcome {
-    var (file, keys): (String, [UInt8]?) = (path, nil)
-    if try SnapshotRestore.isOwnFile(path, fileSystem: LinuxFileSystem()) {
-      // Loading verifies this kind of file.
-    } else if try SnapshotArchive.isStoreSnapshot(path) {
+    // Loading verifies a member's own kind of file.
+    guard try SnapshotRestore.isOwnFile(path, fileSystem: LinuxFileSystem()) || SnapshotArchive.isStoreSnapshot(path)
+    else { return try read(ClusterBackup(file: path, scratch: scratch), body) }
+    if try SnapshotArchive.isStoreSnapshot(path) {
       let snapshot: ClientSnapshotFile = try ClientSnapshotFile(path)
       try snapshot.verify(skipsHashCheck: !snapshot.hasChecksum)
-    } else {
-      let archive: SnapshotArchive = try SnapshotArchive(path: path)
-      keys = try archive.verify().files["encryption-config.yaml"].map { Array($0.utf8) }
-      file = scratch + "/store.db"
-      try archive.extractStore(to: file)
     }
-    let store: Store
-    do {
-      let memory: StoreMemory? = try SnapshotRestore.memory(
-        MemoryLimit.ofThisProcess?.budget, in: scratch + "/state", fileSystem: LinuxFileSystem())
-      store = try SnapshotRestore.load(file, within: memory, fileSystem: LinuxFileSystem())
-    } catch { throw StartFailure("cannot read \(path)", cause: error) }
-    return try body(PastState(view: store.publish(), values: values(beside: keys)))
+    return try scratch.read(snapshot: path) { try body(PastState(view: $0.publish(), values: values())) }
+  }
+
+  /// Calls `body` with the state that a restore would install. Blocks.
+  public func read<Outcome>(_ backup: ClusterBackup, _ body: (PastState) throws -> Outcome) throws -> Outcome {
+    let keys: [UInt8]? = backup.keys?.files["encryption-config.yaml"].map { Array($0.utf8) }
+    return try scratch.read(snapshot: backup.store) {
+      try body(PastState(view: $0.publish(), values: values(beside: keys)))
+    }
   }
 
   /// Calls `body` with an archived state.
@@ -74,61 +86,89 @@ public struct ClusterPast: Sendable {
   ) async throws -> Outcome {
     try await source.read(catalog, scratch: scratch) { reader in
       let state: ReplayedState = try reader.state(at: target)
-      let keys: [UInt8]? = (try? reader.attachments(at: state.index))?[Self.keyFile]
+      let keys: [UInt8]? = (try? reader.attachments(at: state.index))?.files[Self.keyFile]
       return try body(PastState(view: state.store.publish(), values: values(beside: keys)))
     }
   }
 
-  /// Folds all archived changes of some objects into `initial`, oldest first.
+  /// What `reduce` carries from one history to the next.
+  private struct Fold<Outcome: Sendable>: Sendable {
+    var outcome: Outcome
+    /// The revision of each object that exists, and the store's.
+    var live: [String: Int64] = [:]
+    var last: Int64 = 0
+    var warnings: [String] = []
+  }
+
+  typealias Prefix = (text: String, isWanted: @Sendable (String) -> Bool)
+
+  /// Folds all archived changes of some objects into `initial`, oldest first. A restore shows as a change whose time
+  /// isn't exact.
   ///
   /// - Parameter prefixes: the beginnings of the objects' keys, each with a test for the whole key.
-  /// - Returns: and a warning for each damaged file, whose changes are missing.
+  /// - Returns: and a warning for each damaged file or earlier history, whose changes are missing.
   func reduce<Outcome: Sendable>(
-    _ prefixes: [(text: String, isWanted: @Sendable (String) -> Bool)], in catalog: ArchiveCatalog,
-    of source: ArchiveSource, into initial: Outcome, _ add: @escaping @Sendable (inout Outcome, Change) -> Void
+    _ prefixes: [Prefix], in archive: ClusterArchive, into initial: Outcome,
+    _ add: @escaping @Sendable (inout Outcome, Change) -> Void
   ) async throws -> (outcome: Outcome, warnings: [String]) {
-    try await source.read(catalog, scratch: scratch) { reader in
-      let values: StoredValueReader = try values(beside: (try? reader.attachments(at: LogIndex(.max)))?[Self.keyFile])
-      let ranges: [(keys: KeyPrefix, isWanted: @Sendable (String) -> Bool)] = prefixes.map {
-        (KeyPrefix($0.text), $0.isWanted)
-      }
-      var outcome: Outcome = initial
-      var live: [String: Int64] = [:]
-      var last: Int64 = 0
-      func take(_ stored: StoredKey, time: Int64?, isExact: Bool) throws {
-        live[stored.key] = stored.value == nil ? nil : stored.revision
-        let object: Value? = try values.object(stored)?.object
-        add(&outcome, Change(key: stored.key, object: object, revision: stored.revision, time: time, isExact: isExact))
-      }
-      try reader.replayAll { store, time in
-        let view: StoreView = store.publish()
-        let found: [StoredKey] = try ranges.flatMap { try $0.keys.keys(in: view, where: $0.isWanted) }
-        for key in Set(live.keys).subtracting(found.map(\.key)).sorted() {
-          try take(StoredKey(key: key, value: nil, revision: last + 1), time: time, isExact: false)
+    var fold: Fold<Outcome> = Fold(outcome: initial)
+    for catalog in archive.lineage {
+      do {
+        fold = try await archive.source.read(catalog, scratch: scratch) { [fold] reader in
+          try reduce(prefixes, from: fold, &reader, add)
         }
-        for stored in found where live[stored.key] != stored.revision { try take(stored, time: time, isExact: false) }
-        last = view.revision.rawValue
-      } changed: { store, before, time in
-        let view: StoreView = store.publish()
-        for range in ranges {
-          for stored in try range.keys.changes(in: view, after: before) where range.isWanted(stored.key) {
-            try take(stored, time: time, isExact: true)
-          }
-        }
-        last = view.revision.rawValue
+      } catch let failure as StartFailure where catalog.history != archive.lineage.last?.history {
+        fold.warnings.append("the earlier history \(ArchiveFile.folder(of: catalog.history)) is left out: \(failure)")
       }
-      return (outcome, reader.damage.map { "\($0); its changes are missing here" })
     }
+    return (fold.outcome, fold.warnings)
+  }
+
+  private func reduce<Outcome: Sendable>(
+    _ prefixes: [Prefix], from start: Fold<Outcome>, _ reader: inout ArchiveReader,
+    _ add: (inout Outcome, Change) -> Void
+  ) throws -> Fold<Outcome> {
+    let values: StoredValueReader = try values(
+      beside: (try? reader.attachments(at: LogIndex(.max)))?.files[Self.keyFile])
+    let ranges: [(keys: KeyPrefix, isWanted: @Sendable (String) -> Bool)] = prefixes.map {
+      (KeyPrefix($0.text), $0.isWanted)
+    }
+    var fold: Fold<Outcome> = start
+    func take(_ stored: StoredKey, time: Int64?, isExact: Bool) throws {
+      fold.live[stored.key] = stored.value == nil ? nil : stored.revision
+      let object: Value? = try values.object(stored)?.object
+      add(
+        &fold.outcome, Change(key: stored.key, object: object, revision: stored.revision, time: time, isExact: isExact))
+    }
+    try reader.replayAll { store, time in
+      let view: StoreView = store.publish()
+      let found: [StoredKey] = try ranges.flatMap { try $0.keys.keys(in: view, where: $0.isWanted) }
+      for key in Set(fold.live.keys).subtracting(found.map(\.key)).sorted() {
+        try take(StoredKey(key: key, value: nil, revision: fold.last + 1), time: time, isExact: false)
+      }
+      for stored in found where fold.live[stored.key] != stored.revision {
+        try take(stored, time: time, isExact: false)
+      }
+      fold.last = view.revision.rawValue
+    } changed: { store, before, time in
+      let view: StoreView = store.publish()
+      for range in ranges {
+        for stored in try range.keys.changes(in: view, after: before) where range.isWanted(stored.key) {
+          try take(stored, time: time, isExact: true)
+        }
+      }
+      fold.last = view.revision.rawValue
+    }
+    fold.warnings += reader.damage.map { "\($0); its changes are missing here" }
+    return fold
   }
 
   /// Resolves a query by the newest version of every definition that the archive has seen, deleted ones too.
-  func resolve(_ query: ObjectQuery, in catalog: ArchiveCatalog, of source: ArchiveSource) async throws
-    -> [ObjectQuery.Selection]
-  {
+  func resolve(_ query: ObjectQuery, in archive: ClusterArchive) async throws -> [ObjectQuery.Selection] {
     guard !query.isBuiltIn else { return try query.resolve(definitions: []) }
     let isWanted: @Sendable (String) -> Bool = { _ in true }
     let definitions: [String: Value] = try await reduce(
-      [(PastState.definitionsPrefix, isWanted)], in: catalog, of: source, into: [String: Value]()
+      [(PastState.definitionsPrefix, isWanted)], in: archive, into: [String: Value]()
     ) { found, change in
       if let object = change.object { found[change.key] = object }
     }.outcome

@@ -24,9 +24,29 @@ public struct LiveStore: Sendable {
     try await range(key).kvs.first.map { StoredKey(key: key, value: Array($0.value), revision: $0.modRevision) }
   }
 
+  /// All keys that begin with a text, page by page.
+  func list(_ prefix: String, keysOnly: Bool = false) async throws -> [StoredKey] {
+    var request: Etcdserverpb_RangeRequest = Etcdserverpb_RangeRequest()
+    (request.key, request.rangeEnd) = (Data(KeyPrefix(prefix).start), Data(KeyPrefix(prefix).end))
+    (request.keysOnly, request.limit) = (keysOnly, keysOnly ? 5_000 : 100)
+    var found: [StoredKey] = []
+    while true {
+      let page: Etcdserverpb_RangeResponse = try await range(request)
+      found += page.kvs.map {
+        StoredKey(key: String(decoding: $0.key, as: UTF8.self), value: Array($0.value), revision: $0.modRevision)
+      }
+      guard page.more, let last = page.kvs.last else { return found }
+      request.key = last.key + [0]
+    }
+  }
+
   private func range(_ key: String) async throws -> Etcdserverpb_RangeResponse {
     var request: Etcdserverpb_RangeRequest = Etcdserverpb_RangeRequest()
     request.key = Data(key.utf8)
+    return try await range(request)
+  }
+
+  private func range(_ request: Etcdserverpb_RangeRequest) async throws -> Etcdserverpb_RangeResponse {
     do { return try await client.call("KV/Range", request, isSafe: true) } catch {
       throw StartFailure("the cluster's store doesn't answer: \(error.message)").caused(by: error)
     }

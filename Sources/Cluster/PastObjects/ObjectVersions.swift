@@ -2,7 +2,6 @@ import Archive
 import KubeAPI
 import KubeYAML
 import Primitives
-import StoreMember
 
 /// The versions of one object, oldest first.
 public struct ObjectVersions: Sendable {
@@ -120,16 +119,16 @@ extension ObjectVersions.Version {
 
 extension ClusterPast {
   /// The newest versions of the one object that a query names.
-  public func versions(of query: ObjectQuery, limit: Int, in catalog: ArchiveCatalog, of source: ArchiveSource)
+  public func versions(of query: ObjectQuery, limit: Int, in archive: ClusterArchive)
     async throws -> (outcome: ObjectVersions, warnings: [String])
   {
-    let selections: [ObjectQuery.Selection] = try await resolve(query, in: catalog, of: source)
+    let selections: [ObjectQuery.Selection] = try await resolve(query, in: archive)
     guard selections.count == 1, let name = selections[0].names.first, selections[0].names.count == 1 else {
       throw UsageFailure("name one object, such as deployment/web")
     }
     let key: String = selections[0].prefix + name
     let isWanted: @Sendable (String) -> Bool = { $0 == key }
-    return try await reduce([(key, isWanted)], in: catalog, of: source, into: ObjectVersions(limit: limit)) {
+    return try await reduce([(key, isWanted)], in: archive, into: ObjectVersions(limit: limit)) {
       $0.add($1)
     }
   }

@@ -13,6 +13,8 @@ public struct UndeletePlan: Sendable {
   struct Volume: Sendable {
     var past: Value?
     var present: Value?
+    /// Whether the node of a local volume still has its directory; nil if that is unknown.
+    var hasDirectory: Bool?
   }
 
   /// What pods need comes before what makes pods, which has the empty name here, as all other kinds do. Quotas come
@@ -43,7 +45,11 @@ public struct UndeletePlan: Sendable {
       } else if object.isKind("PersistentVolumeClaim") {
         add(claim: object, volumes: volumes)
       } else {
-        manifests.append(object.manifest)
+        manifests.append(object.manifestWithManagers)
+        if object.isKind("Secret"), let owner = AnyObjectView(object).controller, !candidate.isNamed {
+          notes.append(
+            "\(object.title) comes back, since its owner, the \(owner.kind) \(owner.name), would make other values.")
+        }
       }
     }
     var seen: Set<String> = []
@@ -73,6 +79,8 @@ public struct UndeletePlan: Sendable {
     let view: AnyObjectView = AnyObjectView(object)
     // A claim that its owner makes again would get a new volume. Only a pod's claim is meant to.
     if object.isKind("PersistentVolumeClaim") { return view.controller?.kind == "Pod" }
+    // Nor can an operator generate the same password again.
+    if object.isKind("Secret"), view.controller != nil { return false }
     if view.controller != nil { return true }
     if object.isKind("Endpoints") {
       return servicesWithSelector.contains(view.key) || view.labels.has("endpoints.kubernetes.io/managed-by")
@@ -84,7 +92,7 @@ public struct UndeletePlan: Sendable {
     return object.isKind("ConfigMap") && view.name == "kube-root-ca.crt"
   }
 
-  private static func hasFinished(_ object: Value) -> Bool {
+  static func hasFinished(_ object: Value) -> Bool {
     if object.isKind("Pod") { return PodView(object).isFinished }
     return object.isKind("Job", in: "batch")
       && ["Complete", "Failed"].contains { AnyObjectView(object).condition($0)?["status"] == "True" }
@@ -93,7 +101,7 @@ public struct UndeletePlan: Sendable {
   // MARK: Volumes
 
   private mutating func add(claim: Value, volumes: [String: Volume]) {
-    var manifest: Value = claim.manifest
+    var manifest: Value = claim.manifestWithManagers
     defer { manifests.append(manifest) }
     guard let name = claim["spec"]["volumeName"].string, !name.isEmpty else { return }
     let view: AnyObjectView = AnyObjectView(claim)
@@ -101,9 +109,13 @@ public struct UndeletePlan: Sendable {
     let newest: Value = volume.present ?? volume.past ?? .null
     let user: Value = newest["spec"]["claimRef"]
     let policy: String = newest["spec"]["persistentVolumeReclaimPolicy"].string ?? "unknown"
+    let node: String? = VolumeView(newest).trashNode
     let loss: String? =
       if !user.isNull, user["namespace"].string != view.namespace || user["name"].string != view.name {
         "its volume \(name) now belongs to the claim \(user["namespace"].string ?? "")/\(user["name"].string ?? "")"
+      } else if let node {
+        volume.hasDirectory == false
+          ? "its volume \(name) was deleted, and is not in the trash of the node \(node)" : nil
       } else if policy != "Retain" {
         "its volume \(name) \(volume.present == nil ? "was" : "is being") deleted (reclaim policy \(policy))"
       } else {
@@ -113,7 +125,7 @@ public struct UndeletePlan: Sendable {
       manifest["spec"].remove("volumeName")
       return notes.append("THE DATA OF \(claim.title) IS GONE: \(loss). The claim gets another volume.")
     }
-    var reserved: Value = newest.manifest
+    var reserved: Value = volume.present == nil ? newest.manifestWithManagers : newest.manifest
     reserved["spec"]["claimRef"] = [
       "apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": Value(view.namespace), "name": Value(view.name),
     ]
@@ -121,6 +133,13 @@ public struct UndeletePlan: Sendable {
     // released.
     if volume.present != nil { for key in ["uid", "resourceVersion"] { reserved["spec"]["claimRef"][key] = "" } }
     manifests.append(reserved)
+    if let node {
+      return notes.append(
+        volume.hasDirectory == true
+          ? "\(claim.title) is bound to \(name) again, with its data on the node \(node)."
+          : "\(claim.title) is bound to \(name) again, but the node \(node) hasn't reported whether it has the data. "
+            + "If that node is lost, remove the volume and the claim's volumeName from the manifests.")
+    }
     notes.append(
       volume.present != nil
         ? "\(claim.title) is bound to its retained volume \(name) again, with its data."

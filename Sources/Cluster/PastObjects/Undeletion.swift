@@ -1,17 +1,22 @@
 import Archive
 import KubeAPI
+import KubeSchema
 import Primitives
 import StoreMember
 
-/// Finds deleted objects in the past, and compares them with the running cluster.
+/// Finds deleted objects in the past, with the objects that went with them.
 public struct Undeletion: Sendable {
   /// The last deletion of each object, from its changes in order.
   struct Deletions: Sendable {
     struct Deletion: Sendable {
       /// As it was before the deletion began.
-      let object: Value
+      let past: PastObject
       let revision: Int64
-      let time: String
+      /// Microseconds since 1970.
+      let time: Int64?
+      let isExact: Bool
+
+      var object: Value { past.object }
     }
 
     private var alive: [String: Value] = [:]
@@ -21,103 +26,147 @@ public struct Undeletion: Sendable {
       if let object = change.object, !AnyObjectView(object).isBeingDeleted {
         alive[change.key] = object
       } else if let object = alive.removeValue(forKey: change.key) {
-        let time: String = change.time.map { (change.isExact ? " at " : " before ") + $0.archiveTimeText } ?? ""
-        last[change.key] = Deletion(object: object, revision: change.revision, time: time)
+        last[change.key] = Deletion(
+          past: PastObject(key: change.key, object: object), revision: change.revision, time: change.time,
+          isExact: change.isExact)
       }
+    }
+
+    /// The objects of a namespace or a definition that were deleted shortly before it, as `kubectl delete -f` does.
+    func preceding(_ container: Deletion) -> [Deletion] {
+      guard container.isExact, let end = container.time else { return [] }
+      let name: String = AnyObjectView(container.object).name
+      return last.values.filter { other in
+        guard other.isExact, other.revision < container.revision, other.time ?? 0 >= end - precedingMicroseconds,
+          let key = ObjectKeyName(other.past.key)
+        else { return false }
+        return container.object.isKind("Namespace") ? key.namespace == name : key.resource == name
+      }.sorted { $0.past.key < $1.past.key }
     }
   }
 
-  private var found: [(past: PastObject, isNamed: Bool)] = []
+  private static let precedingMicroseconds: Int64 = 60_000_000
+
   /// By their keys.
-  private var volumes: [String: Value] = [:]
-  private var notes: [String] = []
+  private(set) var found: [String: (object: Value, isNamed: Bool)] = [:]
+  /// PersistentVolumes, by their keys.
+  private(set) var volumes: [String: Value] = [:]
+  private(set) var notes: [String] = []
 
-  /// The objects that a query selects in a past state, with those that they contained.
+  /// The objects that a query selects in a past state, with those that they contained or owned.
   public init(_ query: ObjectQuery, in state: PastState) throws {
+    var mayOwn: Bool = false
     for (selection, objects) in try state.find(query) {
+      mayOwn = mayOwn || selection.mayOwnData
       for past in objects {
-        found.append((past, !selection.names.isEmpty || past.object.isContainer))
-        if past.object.isContainer { try add(contentsOf: past.object, in: state) }
+        found[past.key] = (past.object, !selection.names.isEmpty || past.object.isContainer)
+        if past.object.isContainer { add(try state.contents(of: past.object)) }
       }
     }
-    try addVolumes(in: state)
-  }
-
-  /// The objects that a query selects, each as it was before its last deletion.
-  public init(_ query: ObjectQuery, deletedIn catalog: ArchiveCatalog, of source: ArchiveSource, past: ClusterPast)
-    async throws
-  {
-    let selections: [ObjectQuery.Selection] = try await past.resolve(query, in: catalog, of: source)
-    let prefixes: [(text: String, isWanted: @Sendable (String) -> Bool)] =
-      selections.map { selection in (selection.prefix, { @Sendable in selection.has(key: $0) }) }
-      + [(PastState.volumesPrefix, { @Sendable _ in true })]
-    let deletions: Deletions
-    (deletions, notes) = try await past.reduce(prefixes, in: catalog, of: source, into: Deletions()) { $0.add($1) }
-    for (key, deletion) in deletions.last.sorted(by: { $0.key < $1.key }) {
-      let object: Value = deletion.object
-      guard
-        let selection = selections.first(where: { key.hasPrefix($0.prefix) && $0.has(key: key) && $0.matches(object) })
-      else { continue }
-      let isNamed: Bool = !selection.names.isEmpty || object.isContainer
-      found.append((PastObject(key: key, object: object), isNamed))
-      if isNamed { notes.append("\(object.title) was deleted\(deletion.time), in revision \(deletion.revision).") }
-      guard object.isContainer else { continue }
-      self = try await past.read(.revision(deletion.revision - 1), in: catalog, of: source) { [self] state in
-        var next: Undeletion = self
-        try next.add(contentsOf: object, in: state)
-        try next.addVolumes(in: state)
-        return next
-      }
+    if mayOwn {
+      addDependents(among: try state.objects(below: PastState.root) { ObjectKeyName($0)?.mayHoldData == true })
     }
-    // A volume's policy at its own deletion decides what became of its data.
-    for (key, deletion) in deletions.last where key.hasPrefix(PastState.volumesPrefix) {
-      volumes[key] = deletion.object
-    }
-  }
-
-  private mutating func add(contentsOf container: Value, in state: PastState) throws {
-    found += try state.contents(of: container).map { ($0, false) }
-  }
-
-  private mutating func addVolumes(in state: PastState) throws {
     let wanted: Set<String> = Set(volumeNames.map { PastState.volumesPrefix + $0 })
     for volume in try state.objects(below: PastState.volumesPrefix, where: wanted.contains) {
       volumes[volume.key] = volume.object
     }
   }
 
-  private var volumeNames: [String] {
-    found.map(\.past.object).filter { $0.isKind("PersistentVolumeClaim") }.compactMap {
-      $0["spec"]["volumeName"].string
+  /// The objects that a query selects, each as it was before its last deletion.
+  public init(_ query: ObjectQuery, deletedIn archive: ClusterArchive, past: ClusterPast) async throws {
+    let selections: [ObjectQuery.Selection] = try await past.resolve(query, in: archive)
+    let deletions: Deletions
+    (deletions, notes) = try await past.reduce(Self.prefixes(for: selections), in: archive, into: Deletions()) {
+      $0.add($1)
+    }
+    var earliest: Int64 = .max
+    for (key, deletion) in deletions.last.sorted(by: { $0.key < $1.key }) {
+      let object: Value = deletion.object
+      // A volume's policy at its own deletion decides what became of its data.
+      if key.hasPrefix(PastState.volumesPrefix) { volumes[key] = object }
+      guard
+        let selection = selections.first(where: { key.hasPrefix($0.prefix) && $0.has(key: key) && $0.matches(object) })
+      else { continue }
+      let isNamed: Bool = !selection.names.isEmpty || object.isContainer
+      (found[key], earliest) = ((object, isNamed), min(earliest, deletion.revision))
+      if isNamed { notes.append(Self.note(on: deletion)) }
+      guard object.isContainer else { continue }
+      let before: ArchiveTarget = .revision(deletion.revision - 1)
+      let catalog: ArchiveCatalog = archive.lineage.last { $0.covers(before) } ?? archive.lineage[0]
+      add(try await past.read(before, in: catalog, of: archive.source) { try $0.contents(of: object) })
+      let preceding: [Deletions.Deletion] = deletions.preceding(deletion)
+      add(preceding: preceding.map(\.past), container: object, deletions)
+      earliest = preceding.reduce(earliest) { min($0, $1.revision) }
+    }
+    addDependents(among: deletions.last.values.filter { $0.revision >= earliest }.map(\.past))
+  }
+
+  /// The keys whose deletions matter: the selected objects, volumes, and what those objects may have contained or owned.
+  private static func prefixes(for selections: [ObjectQuery.Selection]) -> [ClusterPast.Prefix] {
+    let namespaces: [ObjectQuery.Selection] = selections.filter { $0.resource.storagePrefix == "namespaces" }
+    let mayOwn: Bool = selections.contains(where: \.mayOwnData)
+    guard mayOwn || !namespaces.isEmpty else {
+      return selections.map { selection in (selection.prefix, { @Sendable in selection.has(key: $0) }) }
+        + [(PastState.volumesPrefix, { @Sendable _ in true })]
+    }
+    let isWanted: @Sendable (String) -> Bool = { key in
+      if selections.contains(where: { key.hasPrefix($0.prefix) && $0.has(key: key) }) { return true }
+      guard let name = ObjectKeyName(key), !name.isPassing else { return false }
+      return ["persistentvolumes", "customresourcedefinitions"].contains(name.resource) || mayOwn && name.mayHoldData
+        || !name.namespace.isEmpty && namespaces.contains { $0.has(key: name.namespace) }
+    }
+    return [(PastState.root, isWanted)]
+  }
+
+  private static func note(on deletion: Deletions.Deletion) -> String {
+    let time: String = deletion.time.map { (deletion.isExact ? " at " : " before ") + $0.archiveTimeText } ?? ""
+    guard deletion.isExact else { return "\(deletion.object.title) was deleted, or dropped by a restore,\(time)." }
+    return "\(deletion.object.title) was deleted\(time), in revision \(deletion.revision). The last moment before that "
+      + "is revision \(deletion.revision - 1)."
+  }
+
+  private mutating func add(_ contents: [PastObject]) {
+    for past in contents where found[past.key] == nil { found[past.key] = (past.object, false) }
+  }
+
+  private mutating func add(preceding: [PastObject], container: Value, _ deletions: Deletions) {
+    // An object that was terminating when its container was deleted counts as it was before that.
+    let added: [PastObject] = preceding.filter { found[$0.key].map { AnyObjectView($0.object).isBeingDeleted } ?? true }
+    for past in added {
+      found[past.key] = (past.object, false)
+      let definition: String = PastState.definitionsPrefix + (ObjectKeyName(past.key)?.resource ?? "")
+      add([deletions.last[definition]?.past].compactMap(\.self))
+    }
+    let own: Int = added.count { AnyObjectView($0.object).controller == nil }
+    if own > 0 {
+      notes.append("Also looked at: \(own) objects that were deleted in the minute before \(container.title).")
     }
   }
 
-  /// Leaves out what exists now, so that applying the manifests rolls nothing back.
-  ///
-  /// - Throws: while a deletion is still under way, whose outcome for the volumes is open.
-  public func plan(beside live: LiveStore, past: ClusterPast) async throws -> UndeletePlan {
-    func present(_ key: String) async throws -> Value? {
-      try await live.get(key).flatMap { try past.values().object($0)?.object }
-    }
-    var candidates: [UndeletePlan.Candidate] = []
-    var existing: Int = 0
-    for (past, isNamed) in found {
-      guard let object = try await present(past.key) else {
-        candidates.append(UndeletePlan.Candidate(object: past.object, isNamed: isNamed))
-        continue
+  /// Adds the objects that the found ones owned, directly or through others.
+  private mutating func addDependents(among objects: [PastObject]) {
+    var owners: Set<String> = Set(found.values.map { AnyObjectView($0.object).uid })
+    while !owners.isEmpty {
+      let owned: [PastObject] = objects.filter { past in
+        found[past.key] == nil
+          && past.object["metadata"]["ownerReferences"].elements.contains { owners.contains($0["uid"].string ?? "") }
       }
-      guard !AnyObjectView(object).isBeingDeleted || !isNamed else {
-        throw StartFailure("\(object.title) is still being deleted; try again once it is gone")
-      }
-      existing += 1
+      add(owned)
+      owners = Set(owned.map { AnyObjectView($0.object).uid })
     }
-    var states: [String: UndeletePlan.Volume] = [:]
-    for name in volumeNames {
-      let key: String = PastState.volumesPrefix + name
-      states[name] = UndeletePlan.Volume(past: volumes[key], present: try await present(key))
+  }
+
+  private var volumeNames: [String] {
+    found.values.map(\.object).filter { $0.isKind("PersistentVolumeClaim") }.compactMap {
+      $0["spec"]["volumeName"].string
     }
-    var plan: UndeletePlan = UndeletePlan(candidates, volumes: states)
-    plan.notes = notes + plan.notes + (existing == 0 ? [] : ["Left out, since they exist now: \(existing)."])
-    return plan
+  }
+}
+
+extension ObjectQuery.Selection {
+  /// Whether deleting the selected objects may delete claims or Secrets that they own.
+  fileprivate var mayOwnData: Bool {
+    ["statefulsets", "customresourcedefinitions"].contains(resource.plural)
+      || ObjectKeyName(prefix + "x")?.isCustom == true
   }
 }

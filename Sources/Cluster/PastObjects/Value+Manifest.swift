@@ -1,4 +1,5 @@
 import KubeAPI
+import RequestHandlers
 
 // From a stored object back to what a user would apply.
 
@@ -9,6 +10,7 @@ extension Value {
     "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node",
     "volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner",
     "kubernetes.io/service-account.uid", "endpoints.kubernetes.io/last-change-trigger-time",
+    FormerManagers.key,
   ]
   private static let jobLabels: [String] = ["controller-uid", "job-name"].flatMap { [$0, "batch.kubernetes.io/" + $0] }
 
@@ -48,6 +50,13 @@ extension Value {
       for key in ["uid", "resourceVersion"] { result["spec"]["claimRef"].remove(key) }
     }
     return result.withoutLastApplied.removingAnnotations(Self.controllerAnnotations)
+  }
+
+  /// The manifest, with the annotation from which the API server restores who manages its fields.
+  var manifestWithManagers: Value {
+    var result: Value = manifest
+    result["metadata"]["annotations"][FormerManagers.key] = FormerManagers.annotation(for: self)
+    return result
   }
 
   /// Whether a client has set a field. No manager owns what the API server has allocated.

@@ -1,7 +1,9 @@
 import ArgumentParser
 import ClusterPlan
 import Diagnostics
+import Linux
 import Machines
+import NodeAgent
 import Supervisor
 
 /// `martlet down`: ends what `martlet up` runs or has left running.
@@ -19,13 +21,37 @@ struct DownCommand: AsyncParsableCommand {
   @Flag(help: "Also remove the service and all data: the store, keys, images, snapshots and the pods' volumes.")
   var purge = false
 
+  @Flag(name: [.short, .long], help: "With --purge: don't ask on a terminal.")
+  var yes: Bool = false
+
   func run() async throws {
     let directory = try DataDirectory.find(dataDir)
     let hasPeers = (try? MachineState(directory: directory))?.store?.peers.isEmpty == false
+    if purge, !yes { try Confirmation.ask { try Self.losses(in: directory, hasPeers: hasPeers) } }
     try await Teardown.stop(directory, disablesService: purge)
     guard purge else { return say("stopped; the data is in \(directory)") }
     let left = try OwnFiles(in: directory).purge()
     say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
     if hasPeers { say("this machine is still a store member: run 'martlet remove NAME' on another machine") }
+  }
+
+  private static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
+    func line(_ what: String, _ paths: [String]) -> String? {
+      let present: [String] = paths.filter(Disk.exists)
+      let bytes: Int64 = present.reduce(0) { $0 + Disk.usage(of: $1) }
+      return present.isEmpty ? nil : "  \(what) (\(GoText.size(UInt64(bytes))))"
+    }
+    let folders: [String] = try TrashCommand.volumeFolders(in: directory)
+    let volumes: [String] = folders.flatMap { folder in
+      Disk.names(in: folder).filter { !$0.hasPrefix(".") }.map { "\(folder)/\($0)" }
+    }
+    let trash: [String] = try folders.map(VolumeTrash.init).flatMap { try $0.entries().map($0.path) }
+    let store: String = hasPeers ? "this machine's member of the store" : "THE ONLY COPY of the cluster's store"
+    return [
+      "This stops all pods of this machine, and destroys in \(directory):",
+      line("\(store), and the cluster's keys", [directory + "/store"]),
+      line("the data of \(volumes.count) volumes", volumes), line("\(trash.count) volumes in the trash", trash),
+      line("the snapshots and the archive of changes", [directory + "/snapshots"]), "  images, logs and credentials",
+    ].compactMap(\.self)
   }
 }

@@ -32,7 +32,8 @@ struct Martlet: AsyncParsableCommand {
     UpCommand.self, StatusCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self,
     LeaveCommand.self,
     RemoveCommand.self,
-    ClusterSnapshotCommand.self, GetCommand.self, HistoryCommand.self, UndeleteCommand.self, SecretsEncryptCommand.self,
+    ClusterSnapshotCommand.self, GetCommand.self, HistoryCommand.self, UndeleteCommand.self, TrashCommand.self,
+    SecretsEncryptCommand.self,
     NodeSpaceCommand.self, ServiceCommand.self,
     CertificateCommand.self, VersionCommand.self,
   ]

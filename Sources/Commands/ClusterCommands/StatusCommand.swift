@@ -77,6 +77,8 @@ struct StatusCommand: AsyncParsableCommand {
     }
     if !status["store"].isNull { section("Store", rows(ofStore: status["store"]["members"].elements)) }
     if !status["backups"].isNull { section("Backups", rows(ofBackups: status["backups"], now: now)) }
+    if !status["trash"].isNull { section("Trash", rows(ofTrash: status["trash"])) }
+    if status["upgrade"]["recent"] == true { section("Upgrade", [status["upgrade"]["summary"].shown]) }
     if !status["applications"].isNull { section("Applications", rows(ofApplications: status["applications"])) }
     if !status["unchecked"].isEmpty {
       section("Not checked", [status["unchecked"].strings.joined(separator: ", ") + " (no permission)"])
@@ -112,8 +114,20 @@ struct StatusCommand: AsyncParsableCommand {
         rows.append("  with a gap from \(gap["from"].shown) to \(gap["to"].shown)")
       }
       if let error = archive["error"].string { rows.append("  " + error) }
+      if let summary = archive["verification"].string { rows.append("  " + summary) }
+      if let error = archive["verificationError"].string { rows.append("  the last trial restore failed: " + error) }
     }
     return rows
+  }
+
+  private static func rows(ofTrash trash: Value) -> [String] {
+    func amount(_ part: Value) -> String {
+      let size: String = GoText.size(UInt64(clamping: part["bytes"].integer ?? 0))
+      return "\(part["volumes"].shown) deleted volume\(part["volumes"] == 1 ? "" : "s"), \(size)"
+    }
+    let nodes: [Value] = trash["items"].elements
+    let rows: [String] = nodes.map { "\($0["name"].shown): \(amount($0))" }
+    return nodes.count == 1 ? rows : [amount(trash)] + rows
   }
 
   private static func rows(ofApplications applications: Value) -> [String] {

@@ -46,6 +46,11 @@ struct UpCommand: AsyncParsableCommand {
       valueName: "part.flag=value"))
   var extraConfig: [String] = []
 
+  @Option(
+    help: ArgumentHelp(
+      "How long after the last machine's upgrade you can go back (default: 72h).", valueName: "duration"))
+  var upgradeHold: String?
+
   /// What `martlet node --supervise` passes on to its agent.
   @Option(parsing: .unconditionalSingleValue, help: .hidden)
   var nodeArgument: [String] = []

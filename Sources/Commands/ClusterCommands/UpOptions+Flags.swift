@@ -4,6 +4,8 @@ import KubeAPI
 import Machines
 import OrchestratorCommands
 import Primitives
+import SnapshotStorage
+import StoreMember
 import Supervisor
 
 extension UpOptions {
@@ -18,6 +20,13 @@ extension UpOptions {
     archiveFlags = flags.snapshots.archiveFlags(dataDirectory: directory)
     var extra = try Self.flagsByPart(flags.extraConfig)
     extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
+    if let hold = flags.upgradeHold {
+      _ = try UpgradeStatus.hold(hold)
+      extra["store", default: []].append("--upgrade-hold=\(hold)")
+    }
+    if let retention = flags.snapshots.archive.etcdArchiveRetention.flatMap(TypedTime.duration) {
+      extra["controllers", default: []].insert("--volume-trash-retention=\(retention.components.seconds)s", at: 0)
+    }
     if flags.machine.noProxy { extra["proxy", default: []].append("--services=false") }
     if flags.machine.noNetworkPolicy { extra["proxy", default: []].append("--network-policy=false") }
     // The external address is that of one node, and these flags go to all.

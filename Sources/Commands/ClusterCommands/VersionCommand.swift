@@ -4,14 +4,16 @@ import Diagnostics
 import KubeAPI
 import KubeClient
 import Linux
+import Machines
 import OrchestratorCommands
 import Primitives
+import StoreMember
 
 /// `martlet version`: shows and raises the cluster's version of Kubernetes.
 struct VersionCommand: ParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
-    commandName: "version", abstract: "Show or raise the version of Kubernetes that the cluster serves.",
-    subcommands: [Show.self, Raise.self], defaultSubcommand: Show.self)
+    commandName: "version", abstract: "Show the cluster's versions, raise that of Kubernetes, or finalize an upgrade.",
+    subcommands: [Show.self, Raise.self, Finalize.self], defaultSubcommand: Show.self)
 
   struct Show: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
@@ -25,6 +27,10 @@ struct VersionCommand: ParsableCommand {
       // A worker has no administrator's credentials, and a fresh machine no cluster.
       let isNamed: Bool = administrator.kubeconfig ?? administrator.dataDir != nil
       guard isNamed || (try? Disk.exists(administrator.find().kubeconfig)) == true else { return }
+      // This needs no API server, which a failed upgrade may have cost.
+      if let upgrade = UpgradeStatus.read(in: try administrator.find().directory) {
+        printNow("Upgrade: \(upgrade.summary).")
+      }
       let report: Value = try await ask(administrator, "cannot read the cluster's version") {
         try await $0.get(VersionEndpoint.path)
       }
@@ -58,6 +64,17 @@ struct VersionCommand: ParsableCommand {
       }
       print("The cluster serves Kubernetes \(answer["version"].string ?? ""). Running nodes follow within 20 seconds.")
     }
+  }
+
+  struct Finalize: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "finalize", abstract: "Let the store use the new release's formats now. This can't be undone.",
+      discussion: "Run it on a control-plane machine, after the last one's upgrade. Otherwise --upgrade-hold decides.")
+
+    @Option(help: ArgumentHelp(DataDirectory.help))
+    var dataDir: String?
+
+    func run() async throws { print(try await UpgradeStatus.finalize(in: DataDirectory.find(dataDir))) }
   }
 
   private static func ask(

@@ -2,6 +2,7 @@ import APIServer
 import ArgumentParser
 import EtcdTransport
 import Foundation
+import KubeAPI
 import Linux
 import Logging
 import Machines
@@ -175,6 +176,7 @@ struct APIServerCommand: AsyncParsableCommand {
         ArchiveStatus.addMetrics(of: directory, to: &$0)
       }
       configuration.backups = { BackupStatus.report(of: directory) }
+      configuration.upgrade = { UpgradeStatus.read(in: directory)?.report ?? .null }
     }
     (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)
     try identity.apply(to: &configuration)

@@ -27,6 +27,8 @@ extension ArchiveStatus {
     return [
       "destination": Value(destination), "summary": Value(summary(at: now)), "error": Value(error),
       "newestChange": newestChange.map(time) ?? .null, "overdue": Value(isOverdue(at: now)),
+      "verified": verification?.restorable.map(time) ?? .null, "verification": Value(verificationSummary),
+      "verificationError": Value(verification?.error), "unrestorable": Value(isUnrestorable),
       "gap": gap.map { ["from": time($0.from), "to": time($0.to)] } ?? .null,
     ]
   }

@@ -77,6 +77,9 @@ struct ControllersCommand: AsyncParsableCommand {
   @Option(help: "Objects to provide for add-ons, separated by commas: kube-dns, local-path; or none.")
   var addOnObjects: String = "none"
 
+  @Option(help: .init("How long nodes keep deleted local volumes (default: 72h).", valueName: "duration"))
+  var volumeTrashRetention: String?
+
   func run() async throws {
     noteStart()
     let election = try election.settings(ControllerManager.election)
@@ -85,6 +88,9 @@ struct ControllersCommand: AsyncParsableCommand {
     let addOnObjects = try addOnObjects.commaSeparated.filter { $0 != "none" }.map { name in
       if let object = AddOnObject(rawValue: name) { return object }
       throw UsageFailure("--add-on-objects takes kube-dns, local-path or none, not '\(name)'")
+    }
+    if let text = volumeTrashRetention, GoDuration.parse(text) == nil {
+      throw UsageFailure("--volume-trash-retention must be a duration such as 168h, or 0, not '\(text)'")
     }
     let authority = try signing.authority()
     let podCIDRAllocators = try podCIDRs.allocators()
@@ -99,12 +105,13 @@ struct ControllersCommand: AsyncParsableCommand {
     }
     defer { manifests?.cancel() }
     await component.runUntilStopped {
-      await ControllerManager(
+      var manager: ControllerManager = ControllerManager(
         client: client, identity: ComponentOptions.identity, election: election,
         rootCertificates: certificates, monitoring: monitoring, authority: authority,
         podCIDRAllocators: podCIDRAllocators, loadBalancer: loadBalancer, addOnObjects: addOnObjects,
-        accounts: flags.useServiceAccountCredentials ? accounts : nil, log: log
-      ).run()
+        accounts: flags.useServiceAccountCredentials ? accounts : nil, log: log)
+      manager.archiveRetention = volumeTrashRetention
+      await manager.run()
     }
   }
 }

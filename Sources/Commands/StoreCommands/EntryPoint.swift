@@ -14,7 +14,7 @@ import TransportSecurity
 /// What `martlet` and `martlet-store` share: reading the arguments, running a command, and reporting its failure.
 public enum EntryPoint {
   public static let storeCommands: [any ParsableCommand.Type] = [
-    BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self,
+    BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self, CheckRestartCommand.self,
   ]
 
   /// Runs the subcommand of `root` that the arguments name, after `normalise` has rewritten them.

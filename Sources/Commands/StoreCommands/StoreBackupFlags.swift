@@ -46,6 +46,10 @@ struct StoreBackupFlags: ParsableArguments, Sendable {
     }
     var plan: ArchivePlan = try archive.plan(folder: folder(in: dataDirectory), remote: s3.remote(retention: nil))
     plan.attachments = etcdArchiveClusterDir.map { ($0, etcdArchiveClusterFiles?.commaSeparated ?? []) }
+    let verify: [String] =
+      etcdArchiveClusterDir.map { ["snapshot", "verify", "--output=json", "--data-dir=\($0)"] }
+      ?? ["util", "snapshot", "verify", "--write-out=json"]
+    plan.verifyArguments = (verify + ["--dir=\(plan.folder)"], verify + s3.arguments)
     return plan
   }
 

@@ -88,10 +88,11 @@ struct StoreCommand: AsyncParsableCommand {
   var electionTimeout: UInt64 = 1000
 
   @Option(
-    help: """
+    help: .init(
+      """
       Maximum milliseconds that concurrent writes, or a busy member's reads, wait for a batch; 0 for none, at most \
       100. Without the flag, they wait only while the processor is the bottleneck, up to 6 ms.
-      """)
+      """, valueName: "milliseconds"))
   var groupCommitInterval: UInt64?
 
   @Option(help: "debug, info, warn, error, panic or fatal.")

@@ -130,7 +130,7 @@ enum StoreFlags {
   /// With most flags nothing is the default, as with etcd. These take it as it is, or refuse it.
   private static let meansSomethingEmpty: Set = [
     "name", "initial-cluster-token", "initial-cluster-state", "initial-cluster", "initial-advertise-peer-urls",
-    "etcd-s3-endpoint",
+    "etcd-s3-endpoint", "torn-write-timeout", "upgrade-hold",
   ]
 
   // MARK: What was left out

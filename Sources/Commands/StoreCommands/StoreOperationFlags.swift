@@ -49,6 +49,9 @@ struct StoreOperationFlags: ParsableArguments {
   @Option(help: "How long a member whose last write a crash has torn waits for absent voters (0: until they return).")
   var tornWriteTimeout: String = "20s"
 
+  @Option(help: "How long after the last member's upgrade the previous release can still read the data (0: no hold).")
+  var upgradeHold: String = "72h"
+
   @Option(help: "Least pause between two background checks of the WAL and the newest snapshot (0: never check).")
   var scrubInterval: String = "1m"
 
@@ -132,6 +135,7 @@ extension StoreOperation {
     replica.repairsItself = flags.autoRepair
     let tornWrite: Duration = try duration("torn-write-timeout", flags.tornWriteTimeout, atLeast: .zero)
     replica.tornWriteTimeout = tornWrite == .zero ? nil : tornWrite
+    replica.upgradeHold = try UpgradeStatus.hold(flags.upgradeHold)
     let scrub: Duration = try duration("scrub-interval", flags.scrubInterval, atLeast: .zero)
     replica.scrubInterval = scrub == .zero ? nil : scrub
     servesGateway = flags.enableGrpcGateway

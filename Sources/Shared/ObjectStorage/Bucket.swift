@@ -3,7 +3,7 @@ import HTTP1Client
 
 /// A bucket of an S3-compatible server.
 ///
-/// An object of any size travels in parts, one request each. So memory stays bounded, one timeout fits all sizes, and a
+/// An object of any size travels in parts, one request each. So memory and timeouts stay bounded, and a
 /// broken connection costs one part. Every request may be repeated, since its answer may be lost.
 public struct Bucket: Sendable {
   enum Limits {
@@ -15,6 +15,8 @@ public struct Bucket: Sendable {
     /// Maximum attempts per request. The pause between attempts doubles.
     static let attempts: Int = 5
     static let firstPause: Duration = .milliseconds(250)
+    /// The timeout of the first attempt at a request without a body.
+    static let firstTimeout: Duration = .seconds(10)
     /// Maximum pages and objects in one listing, so that a server that repeats itself can't cause an endless loop.
     static let pages: Int = 10_000
     static let listedObjects: Int = 1_000_000
@@ -127,6 +129,9 @@ public struct Bucket: Sendable {
 
   /// Whether an error says that the object doesn't exist.
   public static func isMissing(_ error: any Error) -> Bool { (error as? S3Error)?.code == "NoSuchKey" }
+
+  /// Whether an error says that the object is in a storage class that must be thawed before a download.
+  public static func isInColdStorage(_ error: any Error) -> Bool { (error as? S3Error)?.code == "InvalidObjectState" }
 
   /// Hands an object to `receive`, piece by piece.
   public func download(_ key: String, receive: (Data) throws -> Void) async throws {

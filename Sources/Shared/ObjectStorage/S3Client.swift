@@ -41,17 +41,32 @@ final class S3Client: Sendable {
   @discardableResult
   func send(_ request: S3Request) async throws -> Answer {
     for attempt in 0..<Bucket.Limits.attempts - 1 {
-      do { return try await sendOnce(request) } catch let error as S3Error where error.isTransient {
+      do {
+        return try await sendOnce(request, timeout: timeout(of: request, attempt: attempt))
+      } catch let error as S3Error where error.isTransient {
         try await Task.sleep(for: Bucket.Limits.firstPause * (1 << attempt))
       }
     }
-    return try await sendOnce(request)
+    return try await sendOnce(request, timeout: (settings.timeout, settings.timeout))
   }
 
-  private func sendOnce(_ request: S3Request) async throws -> Answer {
+  /// The time for the response's head, and for all of the response.
+  private typealias Timeouts = (head: Duration, whole: Duration)
+
+  /// The configured timeout is for a whole part on a slow link. A small request that is lost must not cost that long,
+  /// so it gets its share, which doubles with each attempt.
+  private func timeout(of request: S3Request, attempt: Int) -> Timeouts {
+    // A server may take minutes to join the parts of an upload.
+    if request.method == "POST", request.query["uploadId"] != nil { return (settings.timeout, settings.timeout) }
+    let share: Duration = settings.timeout * request.body.count / Bucket.Limits.partBytes
+    let head: Duration = min((Bucket.Limits.firstTimeout + share) * (1 << attempt), settings.timeout)
+    return (head, request.headers["range"] == nil ? head : settings.timeout)
+  }
+
+  private func sendOnce(_ request: S3Request, timeout: Timeouts) async throws -> Answer {
     let signedAt: Int64 = Int64(time(nil)) + clockOffset.load(ordering: .relaxed)
     let answer: Answer = try await exchange(
-      request.signed(for: settings.url, region: settings.region, by: credentials, at: signedAt))
+      request.signed(for: settings.url, region: settings.region, by: credentials, at: signedAt), timeout: timeout)
     // CompleteMultipartUpload sends its HTTP status first, and may then report an error in the body.
     let failedLate: Bool = request.method == "POST" && request.query["delete"] == nil && answer.xml.hasEnd(of: "Error")
     if (200..<300).contains(answer.head.status), !failedLate { return answer }
@@ -64,11 +79,11 @@ final class S3Client: Sendable {
     throw error
   }
 
-  private func exchange(_ request: OutgoingRequest) async throws -> Answer {
+  private func exchange(_ request: OutgoingRequest, timeout: Timeouts) async throws -> Answer {
     do {
-      let answer: Answer? = try await within(settings.timeout) { [self] in
+      let answer: Answer? = try await within(timeout.whole) { [self] in
         let head: IncomingResponse = try await pool.send(
-          request, headTimeout: TimeAmount(settings.timeout), isRepeatable: false)
+          request, headTimeout: TimeAmount(timeout.head), isRepeatable: false)
         return Answer(head: head, body: try await head.body.collect(limit: Bucket.Limits.partBytes))
       }
       try Task.checkCancellation()

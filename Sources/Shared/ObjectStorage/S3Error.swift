@@ -27,6 +27,7 @@ extension S3Error {
         "; check --etcd-s3-endpoint and --etcd-s3-region" + (region.map { ": the bucket is in \($0)" } ?? "")
       case (416, _): "; the object is empty or truncated"
       case (_, "NoSuchBucket"): "; create the bucket, or check --etcd-s3-bucket"
+      case (_, "InvalidObjectState"): "; the object is in cold storage: thaw it, and change the lifecycle rule"
       case (401, _), (403, _), (_, "ExpiredToken"): "; check the credentials and their permissions"
       default: ""
       }

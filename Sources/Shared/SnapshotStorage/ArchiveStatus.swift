@@ -15,6 +15,21 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
     public init(from: Int64, to: Int64) { (self.from, self.to) = (from, to) }
   }
 
+  /// The outcome of the member's trial restores.
+  public struct Verification: Codable, Equatable, Sendable {
+    /// Identifies the history and the keys of the last trial.
+    public var keys: String = ""
+    public var attempted: Int64 = 0
+    /// The newest moment that a trial has restored.
+    public var restorable: Int64?
+    /// Why the last trial failed; nil if it didn't.
+    public var error: String?
+    /// Whether that trial failed for lack of memory or disk space, which says nothing about the archive.
+    public var isInconclusive: Bool = false
+
+    public init() {}
+  }
+
   /// The folder or the `s3://` URL.
   public let destination: String
   /// The name of the folder in which the cluster's files are; nil before the archive has begun.
@@ -31,6 +46,8 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
   /// Why the last attempt failed; nil if it didn't.
   public var error: String?
   public var overdueAfter: Int64
+  /// Nil before the first trial restore.
+  public var verification: Verification?
 
   public init(destination: String, overdueAfter: Int64) {
     (self.destination, self.overdueAfter) = (destination, overdueAfter)
@@ -38,9 +55,18 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
 
   public func isOverdue(at now: Int64) -> Bool { now > overdueAfter }
 
+  /// Whether the last trial restore has found that the archive can't be restored.
+  public var isUnrestorable: Bool { verification.map { $0.error != nil && !$0.isInconclusive } ?? false }
+
+  /// One line about the trial restores, without errors.
+  public var verificationSummary: String {
+    verification?.restorable.map { "a trial restore reached \(CivilTime.text(of: $0))" }
+      ?? "no trial restore has succeeded yet"
+  }
+
   /// One line about the progress, without errors.
   public func summary(at now: Int64) -> String {
-    if waitsForUpgrade { return "changes go to \(destination) once all members are upgraded" }
+    if waitsForUpgrade { return "changes go to \(destination) once all members are upgraded, and the upgrade is final" }
     guard let newestChange else { return "changes go to \(destination); none is archived yet" }
     guard !isWriter else { return "changes go to \(destination); the newest is \(max(now - newestChange, 0))s old" }
     return "changes go to \(destination) through another member; \(max(now - checked, 0))s ago, the newest was "
@@ -61,6 +87,18 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
 
   public static func remove(in directory: String, isBucket: Bool) { unlink(path(in: directory, isBucket: isBucket)) }
 
+  /// One member's status; nil if its file is missing or malformed.
+  public static func read(ofMember directory: String, isBucket: Bool) -> ArchiveStatus? {
+    guard let bytes = try? Disk.read(path(in: directory, isBucket: isBucket)),
+      let status = try? JSONDecoder().decode(Self.self, from: Data(bytes))
+    else { return nil }
+    let times: [Int64?] = [
+      status.checked, status.newestChange, status.gap?.from, status.gap?.to, status.verification?.attempted,
+      status.verification?.restorable,
+    ]
+    return times.allSatisfy { (0..<1 << 60).contains($0 ?? 0) } ? status : nil
+  }
+
   /// The status of the folder and of the bucket, as far as they are used. Where a machine has several members, that of
   /// the one that writes counts.
   ///
@@ -71,14 +109,7 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
       (status.isOverdue(at: now) && status.error == nil ? 0 : status.isWriter ? 2 : 1, status.checked)
     }
     return [false, true].compactMap { isBucket in
-      members.compactMap { member -> ArchiveStatus? in
-        guard let bytes = try? Disk.read(path(in: member, isBucket: isBucket)),
-          let status = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
-          [status.checked, status.newestChange, status.gap?.from, status.gap?.to]
-            .allSatisfy({ (0..<1 << 60).contains($0 ?? 0) })
-        else { return nil }
-        return status
-      }.max { rank($0) < rank($1) }
+      members.compactMap { read(ofMember: $0, isBucket: isBucket) }.max { rank($0) < rank($1) }
     }
   }
 
@@ -101,6 +132,10 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
     }
     add("gap_end_timestamp_seconds", "When the newest gap in the archive ended; 0 without one.") { $0.gap?.to ?? 0 }
     add("failing", "Whether the last attempt to archive failed.") { $0.error == nil ? 0 : 1 }
+    add("verified_timestamp_seconds", "The newest moment that a trial restore has reached; 0 before the first.") {
+      $0.verification?.restorable ?? 0
+    }
+    add("verification_failing", "Whether the last trial restore failed.") { $0.verification?.error == nil ? 0 : 1 }
     add("overdue", "Whether changes have stopped reaching the archive.") { $0.isOverdue(at: now) ? 1 : 0 }
   }
 }

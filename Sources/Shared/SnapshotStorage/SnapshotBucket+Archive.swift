@@ -57,4 +57,6 @@ extension SnapshotBucket {
   }
 
   public static func isMissing(_ error: any Error) -> Bool { Bucket.isMissing(error) }
+
+  public static func isInColdStorage(_ error: any Error) -> Bool { Bucket.isInColdStorage(error) }
 }

@@ -123,6 +123,16 @@ public struct ArchiveCatalog: Sendable {
 
   public func covers(_ target: ArchiveTarget) -> Bool { !positions(of: target).isEmpty }
 
+  /// Whether a target lies before all that can be restored.
+  public func begins(after target: ArchiveTarget) -> Bool {
+    guard let start = spans.first?.snapshot else { return false }
+    switch target {
+    case .latest: return false
+    case .time(let time): return time < start.time
+    case .revision(let revision): return revision < start.revision
+    }
+  }
+
   /// The newest snapshot before a position and the changes from there on; nil if some are missing.
   func route(to position: Position) -> (snapshot: ArchiveFile, changes: [ArchiveFile])? {
     guard let run = runs.first(where: { $0.after <= position.certain && position.limit <= $0.newest.last }),
@@ -140,12 +150,48 @@ public struct ArchiveCatalog: Sendable {
     }
   }
 
+  /// Whether a restore of this history's end may have begun another one. A restore raises the revision, so an empty
+  /// cluster on a reinstalled machine doesn't follow, and neither does one that ran meanwhile.
+  public func precedes(_ other: ArchiveCatalog) -> Bool {
+    guard let start = other.spans.first?.snapshot else { return false }
+    return spans.allSatisfy { $0.endTime <= start.time && $0.endRevision <= start.revision }
+  }
+
   /// The attachments that belong to the state after an entry.
   func attachments(at index: LogIndex) -> ArchiveFile? {
     files.last { $0.kind == .attachments && $0.last <= index } ?? files.first { $0.kind == .attachments }
   }
 
+  /// The attachments to try for the state after an entry: the right ones, their copies, later ones, and earlier ones.
+  func attachmentChoices(at index: LogIndex) -> [ArchiveFile] {
+    guard let right = attachments(at: index) else { return [] }
+    let others: [ArchiveFile] = files.filter { $0.kind == .attachments && $0 != right }
+    let nearest: [ArchiveFile] = others.filter { $0 > right } + others.filter { !($0 > right) }.reversed()
+    return [right] + nearest.filter { $0.fingerprint == right.fingerprint }
+      + nearest.filter { $0.fingerprint != right.fingerprint }
+  }
+
   // MARK: Retention
+
+  /// The position among `snapshots` of the newest one that is as old as the retention; nil if none is.
+  private static func oldestRetained(_ snapshots: [ArchiveFile], retention: Int64, longestStep: Int64) -> Int? {
+    var age: Int64 = 0
+    for later in snapshots.indices.dropFirst().reversed() {
+      age += min(max(snapshots[later].time - snapshots[later - 1].time, 0), longestStep)
+      if age >= retention { return later - 1 }
+    }
+    return nil
+  }
+
+  /// Whether some files lie wholly before the retained moments. The files of an earlier encryption key expire so, all at
+  /// once: they are the only way to their moments, although the writer can't read them.
+  public func hasOutlived(_ some: [ArchiveFile], _ settings: ArchiveSettings) -> Bool {
+    let snapshots: [ArchiveFile] = files.filter { $0.kind == .snapshot }
+    let oldest: Int? = Self.oldestRetained(
+      snapshots, retention: settings.retention.microseconds, longestStep: settings.longestStep)
+    return oldest.map { oldest in some.allSatisfy { $0 < snapshots[oldest] && $0.time <= snapshots[oldest].time } }
+      ?? false
+  }
 
   /// The files that no retained moment needs: those before the oldest snapshot that stays. The newest one always stays.
   ///
@@ -158,11 +204,7 @@ public struct ArchiveCatalog: Sendable {
   func expired(retention: Int64, longestStep: Int64, limit: UInt64) -> [ArchiveFile] {
     let snapshots: [ArchiveFile] = files.filter { $0.kind == .snapshot }
     guard !snapshots.isEmpty else { return [] }
-    var (oldest, age): (Int, Int64) = (snapshots.count - 1, 0)
-    while oldest > 0, age < retention {
-      age += min(max(snapshots[oldest].time - snapshots[oldest - 1].time, 0), longestStep)
-      oldest -= 1
-    }
+    var oldest: Int = Self.oldestRetained(snapshots, retention: retention, longestStep: longestStep) ?? 0
     let total: UInt64 = files.reduce(0) { $0 + $1.bytes }
     while true {
       let needed: ArchiveFile? = attachments(at: snapshots[oldest].last)

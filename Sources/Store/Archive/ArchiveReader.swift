@@ -19,6 +19,13 @@ public struct ArchiveReader {
     public var description: String { "\(file.name) can't be used: \(reason)" }
   }
 
+  /// The most files of changes, and their bytes, that are fetched at once.
+  private static let fetched: (files: Int, bytes: UInt64) = (256, 16 << 20)
+  /// The most files of attachments that are tried for one state.
+  private static let attachmentTries: Int = 16
+
+  /// The time of the last change in the state that was last returned, or that of its snapshot.
+  public private(set) var changeTime: Int64 = 0
   /// Without the damaged files that were met so far.
   public private(set) var catalog: ArchiveCatalog
   public private(set) var damage: [Damage] = []
@@ -30,7 +37,8 @@ public struct ArchiveReader {
 
   /// - Parameters:
   ///   - memory: what each state is built within; nil for no bound.
-  ///   - fetch: brings files into `folder` before they are read. It may throw `Damage`.
+  ///   - fetch: brings files into `folder` before they are read, and may remove those of earlier calls. It may throw
+  ///     `Damage`.
   public init(
     _ catalog: ArchiveCatalog, folder: String, fileSystem: any FileSystem, memory: StoreMemory? = nil,
     fetch: @escaping ([ArchiveFile]) throws -> Void = { _ in }
@@ -66,9 +74,10 @@ public struct ArchiveReader {
   private mutating func state(at position: ArchiveCatalog.Position, _ target: ArchiveTarget) throws -> ReplayedState? {
     while let (snapshot, changes) = catalog.route(to: position) {
       do {
-        try fetch([snapshot] + changes)
         let state: ReplayedState = try load(snapshot)
+        var changed: Int64 = snapshot.time
         try replay(changes, onto: state) { entry in
+          defer { if state.index == entry.index { changed = entry.time ?? changed } }
           guard entry.index <= position.limit else { return false }
           switch target {
           case .time(let time) where entry.index > position.certain && entry.time ?? 0 > time: return false
@@ -82,6 +91,7 @@ public struct ArchiveReader {
         }
         // A move from etcd may skip revisions.
         if case .revision(let revision) = target, state.store.revision.rawValue != revision { return nil }
+        changeTime = changed
         return state
       } catch let found as Damage { note(found) }
     }
@@ -121,11 +131,18 @@ public struct ArchiveReader {
     return StartFailure("cannot go back to \(target): \(reason)\(advice)")
   }
 
-  /// The attachments that belong to the state after an entry; empty if the archive has none.
-  public func attachments(at index: LogIndex) throws -> [String: [UInt8]] {
-    guard let file = whole.attachments(at: index) else { return [:] }
-    try fetch([file])
-    return try content(of: file).attachments()
+  /// The attachments that belong to the state after an entry; empty if the archive has none that can be read.
+  ///
+  /// - Returns: `isExact` is false if only those of another moment could be read.
+  public mutating func attachments(at index: LogIndex) throws -> (files: [String: [UInt8]], isExact: Bool) {
+    let choices: [ArchiveFile] = whole.attachmentChoices(at: index)
+    for file in choices.prefix(Self.attachmentTries) where !damage.contains(where: { $0.file == file }) {
+      do {
+        try fetch([file])
+        return (try content(of: file).attachments(), file.fingerprint == choices[0].fingerprint)
+      } catch let found as Damage { note(found) }
+    }
+    return ([:], choices.isEmpty)
   }
 
   // MARK: All moments
@@ -143,7 +160,6 @@ public struct ArchiveReader {
       do {
         let changes: [ArchiveFile] = ArchiveCatalog.changes(
           among: span.files, after: span.snapshot.last, through: span.last)
-        try fetch([span.snapshot] + changes)
         let state: ReplayedState = try load(span.snapshot)
         if reached.map({ state.index > $0 }) ?? true {
           try begin(state.store, span.startTime)
@@ -164,9 +180,9 @@ public struct ArchiveReader {
 
   /// Checks every file's checksums, and leaves the damaged ones out of `catalog`. O(archive).
   public mutating func verify() throws {
-    try fetch(catalog.files)
     for file in catalog.files {
       do {
+        try fetch([file])
         guard file.kind == .snapshot else {
           _ = try content(of: file)
           continue
@@ -187,7 +203,8 @@ public struct ArchiveReader {
   }
 
   private func load(_ snapshot: ArchiveFile) throws -> ReplayedState {
-    try reading(snapshot) { path in
+    try fetch([snapshot])
+    return try reading(snapshot) { path in
       let state: ReplayedState = try ReplayedState(snapshot: path, within: memory, fileSystem: fileSystem)
       guard state.history == whole.history, state.index == snapshot.last else {
         throw StartFailure("it holds another state than its name promises")
@@ -206,7 +223,17 @@ public struct ArchiveReader {
   /// Hands `step` each entry after the state once, until it returns false. Compares the result of each whole file with
   /// the hash that the members had.
   private func replay(_ files: [ArchiveFile], onto state: ReplayedState, step: (Entry) throws -> Bool) throws {
-    for file in files {
+    var fetchedEnd: Int = 0
+    for (position, file) in files.enumerated() {
+      if position == fetchedEnd {
+        var bytes: UInt64 = 0
+        let more: ArraySlice<ArchiveFile> = files[position...].prefix(Self.fetched.files).dropFirst().prefix {
+          bytes += $0.bytes
+          return file.bytes + bytes <= Self.fetched.bytes
+        }
+        try fetch([file] + more)
+        fetchedEnd += 1 + more.count
+      }
       let content: ArchiveContent = try content(of: file)
       for entry in content.entries where entry.index > state.index {
         guard try step(entry) else { return }

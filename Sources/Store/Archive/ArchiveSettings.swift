@@ -22,6 +22,8 @@ public struct ArchiveSettings: Sendable {
   /// The time between two snapshots. Files expire a snapshot at a time, so they stay up to twice this time longer than
   /// `retention`.
   var snapshotInterval: Duration { min(retention / 4, .seconds(12 * 3_600)) }
+  /// The most that the time between two snapshots counts toward the retention, in microseconds.
+  var longestStep: Int64 { 2 * snapshotInterval.microseconds }
 }
 
 extension Duration {

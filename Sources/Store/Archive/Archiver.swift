@@ -26,7 +26,8 @@ import Replica
 // gap, which any member fills that lists it and still has the entries.
 //
 // A data directory that was put back from a copy has the history's id but not its entries. The writer notices that the
-// archive is ahead of the cluster, or ends with another entry, and has the cluster begin a new history.
+// archive is ahead of the cluster, or ends with another entry, and has the cluster begin a new history. `CloneWatch` covers
+// the copy that starts while its original is idle.
 //
 // What is left out: threads, clocks and I/O, which belong to `ArchiveTask` and to the simulator.
 
@@ -92,7 +93,7 @@ public struct Archiver: Sendable {
   /// The bytes of all files, and of the changes since the newest snapshot. Only a writer keeps count.
   public private(set) var bytes: UInt64 = 0
   private var bytesSinceSnapshot: UInt64 = 0
-  private var attachmentsFingerprint: UInt32 = 0
+  public private(set) var attachmentsFingerprint: UInt32 = 0
 
   // MARK: The member's part
 
@@ -187,6 +188,9 @@ public struct Archiver: Sendable {
     nextListing = now
   }
 
+  /// Another cluster writes to this history, so this one must begin its own.
+  public mutating func leaveHistory() { hasDiverged = true }
+
   /// Makes the next file due at once, before the member stops.
   public mutating func hurry() { (isHurried, nextIdleWrite, pausedUntil) = (true, .origin, .origin) }
 
@@ -208,8 +212,7 @@ public struct Archiver: Sendable {
     var expired: [ArchiveFile] = []
     if isWhole, isWriter {
       expired = catalog.expired(
-        retention: settings.retention.microseconds, longestStep: 2 * settings.snapshotInterval.microseconds,
-        limit: limit)
+        retention: settings.retention.microseconds, longestStep: settings.longestStep, limit: limit)
       let gone: Set<ArchiveFile> = Set(expired)
       catalog = ArchiveCatalog(history: history, files: files.filter { !gone.contains($0) })
     }
@@ -307,13 +310,19 @@ public struct Archiver: Sendable {
 
   /// The file for attachments that differ from the archived ones; nil if none do. Store it before the changes.
   public func content(ofAttachments attachments: [String: [UInt8]], at time: Int64) -> ArchiveContent? {
-    let entries: [Entry] = ArchiveContent.entries(of: attachments)
     // The attachments have changed at some time since the head was written.
-    let index: LogIndex = head?.last ?? .zero
+    let content: ArchiveContent? = content(ofAttachments: attachments, after: head?.last ?? .zero, at: time)
+    return content?.file.fingerprint == attachmentsFingerprint ? nil : content
+  }
+
+  /// Each snapshot has its own copy of the attachments, so that no restore depends on an old file. Nil without any.
+  public func content(ofAttachments attachments: [String: [UInt8]], after index: LogIndex, at time: Int64)
+    -> ArchiveContent?
+  {
+    let entries: [Entry] = ArchiveContent.entries(of: attachments)
     var file: ArchiveFile = ArchiveFile(.attachments, after: index, last: index, writer: member)
     (file.completeUntil, file.fingerprint) = (time, entries.reduce(0) { $1.fingerprint(after: $0) })
-    guard !entries.isEmpty, file.fingerprint != attachmentsFingerprint else { return nil }
-    return ArchiveContent(history: history, file: file, stateHash: 0, entries: entries)
+    return entries.isEmpty ? nil : ArchiveContent(history: history, file: file, stateHash: 0, entries: entries)
   }
 
   /// A file of changes or attachments has been stored.
@@ -344,9 +353,11 @@ public struct Archiver: Sendable {
   // MARK: Snapshots
 
   /// Whether this member should archive a snapshot. It is written beside the changes, which go on meanwhile.
-  public func isSnapshotDue(limit: UInt64, time: Int64) -> Bool {
+  ///
+  /// - Parameter isDemanded: whether the newest snapshot or its changes could not be restored.
+  public func isSnapshotDue(limit: UInt64, time: Int64, isDemanded: Bool = false) -> Bool {
     guard isWriter, !needsInventory, !hasDiverged, head != nil || bytes > limit else { return false }
-    guard hasSnapshot, let newest = newestSnapshot else { return true }
+    guard hasSnapshot, !isDemanded, let newest = newestSnapshot else { return true }
     return abs(time - newest.time) >= settings.snapshotInterval.microseconds || bytes > limit && snapshotCount <= 1
       || bytesSinceSnapshot >= min(max(settings.snapshotBytes, newest.bytes), limit / 4)
   }
@@ -367,5 +378,5 @@ public struct Archiver: Sendable {
 
 extension Entry {
   /// When the leader proposed the entry; nil for one that changes nothing of the store's state.
-  var time: Int64? { kind == .normal ? CommandBatch.time(of: payload).map { min(max($0, 1), 1 << 61) } : nil }
+  public var time: Int64? { kind == .normal ? CommandBatch.time(of: payload).map { min(max($0, 1), 1 << 61) } : nil }
 }

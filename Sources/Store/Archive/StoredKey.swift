@@ -32,6 +32,15 @@ public struct KeyPrefix: Sendable {
   /// The live keys that `isWanted` picks, in their order.
   public func keys(in view: StoreView, where isWanted: (String) -> Bool) throws -> [StoredKey] {
     var found: [StoredKey] = []
+    try forEach(in: view, where: isWanted) { found.append($0) }
+    return found
+  }
+
+  /// Calls `body` with each live key that `isWanted` picks. With `keysOnly`, the values are empty.
+  public func forEach(
+    in view: StoreView, keysOnly: Bool = false, where isWanted: (String) -> Bool = { _ in true },
+    _ body: (StoredKey) throws -> Void
+  ) throws {
     var next: [UInt8]? = start
     while let from = next.take() {
       var bytes: [UInt8] = []
@@ -39,6 +48,7 @@ public struct KeyPrefix: Sendable {
         try end.withUnsafeBytes { end in
           var request: RangeRequest = RangeRequest()
           (request.key, request.rangeEnd, request.limit) = (from, end, Self.pageKeys)
+          request.keysOnly = keysOnly
           _ = try view.range(request, into: &bytes)
         }
       }
@@ -47,13 +57,10 @@ public struct KeyPrefix: Sendable {
         for record in page.keyValues {
           if page.more { next = Array(record.key) + [0] }
           let key: String = String(decoding: record.key, as: UTF8.self)
-          if isWanted(key) {
-            found.append(StoredKey(key: key, value: Array(record.value), revision: record.modRevision))
-          }
+          if isWanted(key) { try body(StoredKey(key: key, value: Array(record.value), revision: record.modRevision)) }
         }
       }
     }
-    return found
   }
 
   /// The changes to these keys since a revision, oldest first.

@@ -168,7 +168,6 @@ public struct MemberServer {
     settings.clientURLs = configuration.replica.clientURLs
     settings.maxRequestBytes = configuration.maxRequestBytes
     settings.maxTxnOperations = configuration.maxTransactionOperations
-    settings.longestReadWindow = configuration.replica.groupCommitInterval
     settings.electionTimeout = configuration.replica.electionTimeout
     let shortestLease = (configuration.replica.electionTimeout * 3 / 2).components
     settings.minimumLeaseSeconds = shortestLease.seconds + (shortestLease.attoseconds > 0 ? 1 : 0)
@@ -230,7 +229,11 @@ public struct MemberServer {
     let meter: Task<Void, Never> = Task { [settings = configuration.replica] in
       await SaturationMeter.run(for: replica, settings, log: log)
     }
+    let hold: Task<Void, Never> = Task { [settings = configuration.replica, directory = configuration.dataDirectory] in
+      await UpgradeHold.run(for: replica, settings, directory: directory, log: log)
+    }
     let failure = await waitForEnd(failed.stream, or: stop)
+    hold.cancel()
     meter.cancel()
     backups.cancel()
     announcement.cancel()

@@ -1,6 +1,7 @@
 import ClusterPlan
 import Foundation
 import Primitives
+import SnapshotStorage
 import Testing
 
 @testable import Doctor
@@ -27,6 +28,18 @@ import Testing
       expectedMTU: 1_500)
     let problems = problem.map { [PathReport.Problem(reason: $0, cause: "a cause", remedy: "a remedy")] } ?? []
     return [PathReport(node: "a", podMTU: podMTU, paths: [path], problems: problems)]
+  }
+
+  @Test func `an archive is ok only after a trial restore`() {
+    var facts = BackupFacts(isWorker: false, now: 100, archives: [ArchiveStatus(destination: "/a", overdueAfter: 200)])
+    expect(facts.findings, "skipped ArchiveUnverified")
+    facts.archives[0].verification = ArchiveStatus.Verification()
+    facts.archives[0].verification?.restorable = 60
+    expect(facts.findings, "ok", saying: "a trial restore reached 1970-01-01T00:01:00Z")
+    facts.archives[0].verification?.error = "a bad checksum"
+    expect(facts.findings, "failure ArchiveUnrestorable", saying: "a bad checksum")
+    facts.archives[0].verification?.isInconclusive = true
+    expect(facts.findings, "warning ArchiveUnverified", saying: "more room")
   }
 
   @Test func repairs() {

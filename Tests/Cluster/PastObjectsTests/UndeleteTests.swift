@@ -73,6 +73,27 @@ private func plan(_ objects: [Value], volumes: [String: UndeletePlan.Volume] = [
     #expect(made.manifests[0]["spec"]["claimRef"]["uid"].isEmpty)
   }
 
+  @Test(
+    arguments: [(true, "with its data on the node n"), (false, "IS GONE"), (nil, "hasn't reported")]
+      as [(Bool?, String)])
+  func aLocalVolumeComesBackUnlessItsNodeSaysThatItIsErased(hasDirectory: Bool?, note: String) throws {
+    let volume = try object(
+      "PersistentVolume", "v", "spec: {persistentVolumeReclaimPolicy: Delete, claimRef: {namespace: shop, name: data}}",
+      metadata:
+        "annotations: {pv.kubernetes.io/provisioned-by: martlet.io/local}, labels: {kubernetes.io/hostname: 'n'}")
+    let made = plan(
+      [try object("PersistentVolumeClaim", "data", "spec: {volumeName: v}")],
+      volumes: ["v": UndeletePlan.Volume(past: volume, hasDirectory: hasDirectory)])
+    #expect(made.notes.count == 1 && made.notes[0].contains(note), "\(made.notes)")
+    #expect(made.manifests.count == (hasDirectory == false ? 1 : 2))
+  }
+
+  @Test func claimsAndSecretsComeBackAlthoughAnOperatorOwnedThem() throws {
+    let owned = "ownerReferences: [{kind: Database, name: d, controller: true}]"
+    let made = plan(try ["Secret", "PersistentVolumeClaim", "ConfigMap"].map { try object($0, metadata: owned) })
+    #expect(made.manifests.map { $0["kind"] } == ["Secret", "PersistentVolumeClaim"])
+  }
+
   @Test func aDeletionCountsFromItsBeginning() throws {
     var deletions = Undeletion.Deletions()
     let versions: [Value?] = try [

@@ -228,8 +228,10 @@ class Cases:
         snapshot("restore", "--data-dir=child", "--to-revision=2", place)
         member = BackupMember("child", *flags, "--etcd-archive-retention=10s")
         member.says("expired files")
-        put(member, "child")
+        childs = put(member, "child")
         member.stop()
+        with restored("--to-revision=2", place) as second:
+            assert put(second, "second") > childs + 1_000_000
         assert set(restored_keys("--to-latest", place)) == {"early", "child"}
 
         member = BackupMember("copy", *flags)
@@ -241,6 +243,45 @@ class Cases:
         snapshot("restore", "--data-dir=never", "--to-latest", place, fails="choose one with --history")
         histories = [span["history"] for span in spans(place)]
         assert set(restored_keys(f"--to-revision={late}", f"--history={histories[0]}", place)) == {"early", "late"}
+
+    def test_a_bucket_outlasts_a_new_key_and_a_silent_upload_and_is_tried_after_both(self):
+        Path("newer-key").write_bytes(os.urandom(32))
+        gateway, newer = Gateway(self.weed.port), "--etcd-s3-encryption-key-file=newer-key"
+        flags, place = ("--etcd-archive", "--etcd-archive-retention=60s", *bucket(gateway, "keys")), bucket(self.weed, "keys")
+        member = BackupMember("keys", *flags, ENCRYPTED)
+        first = put(member, "first")
+        wait_until_archived(first, *place, ENCRYPTED)
+        member.stop()
+
+        silent = []
+
+        def hold_one_upload(call):
+            if call.command == "PUT" and ".changes" in call.path and not silent:
+                silent.append(call.path)
+                time.sleep(80)
+            return call.forward()
+
+        gateway.fault = hold_one_upload
+        member = BackupMember("keys", *flags, newer)
+        wait_until_archived(put(member, "second"), *place, newer)
+        assert silent and restored_keys("--to-latest", *place, ENCRYPTED) == {"first": first}
+        wait_for("a trial restore", lambda: re.search(r"verified_timestamp_seconds\S+s3\S+ [1-9]", member.metrics()))
+        assert json.loads(snapshot("verify", "-w", "json", *place, newer))["keys"] == 2
+        member.stop()
+
+    def test_verify_names_damage_and_the_member_takes_a_new_snapshot(self):
+        member, place = BackupMember("tried", "--etcd-archive", "--etcd-archive-retention=1h"), "--dir=tried/snapshots"
+        wait_until_archived(put(member, "first"), place)
+        (file,) = Path("tried").glob("snapshots/archive/*/*.snapshot")
+        file.write_bytes(file.read_bytes()[:-9])
+        snapshot("verify", place, fails=file.name)
+        wait_until_archived(put(member, "second"), place)
+        member.says("a trial restore of")
+        wait_for("the metric", lambda: re.search(r"verification_failing\S+ 1", member.metrics()))
+        run(MARTLET, "doctor", "backup", "--data-dir=tried", fails="ArchiveUnrestorable")
+        member.says("archived a snapshot", times=2)
+        assert json.loads(snapshot("verify", "-w", "json", place))["keys"] == 2
+        member.stop()
 
     def test_the_folder_stays_within_its_bound(self):
         member = BackupMember("bound", "--etcd-archive", f"--etcd-archive-max-bytes={4 << 20}")
@@ -289,10 +330,15 @@ class Cases:
         manifests = martlet("undelete namespace shop")
         assert not re.search(r"kind: (Pod|ReplicaSet|Endpoint)|clusterIP|nodePort|status:|ownerRef|" + old_uid, manifests), manifests
         kubectl("apply -f -", manifests)
+        assert "kubectl-label" in kubectl("get secret/login -o jsonpath={..manager}")
+        assert "persistentvolumeclaim/data unchanged" in wait_for("the manifests apply again", lambda: kubectl("apply -f -", SHOP))
         kubectl("wait --for=jsonpath={.status.phase}=Bound pvc/data")
         assert kubectl("get pvc/data widget/gear secret/login -o jsonpath={..volumeName}{..teeth}{..colour}") == "disk12red"
         martlet("undelete namespace shop", fails="nothing to put back")
         assert "the newest is" in json.loads(martlet("status -o json -n default"))["backups"]["archives"][0]["summary"]
+        kubectl("create configmap later")
+        assert re.search(r"is newer by.*configmaps +0 +1.*Nothing was changed", martlet(f"snapshot restore --dry-run --to-time={moment}"), re.S)
+        assert "can be restored" in martlet("snapshot verify saved.tar")
         cluster.stop()
 
         shutil.copytree("shop/snapshots/archive", "carried")

@@ -1,6 +1,7 @@
 import Containers
 import KubeAPI
 import Linux
+import LocalVolumeRules
 import TestKit
 import Testing
 
@@ -8,12 +9,13 @@ import Testing
 
 @Suite("Local volumes") struct LocalVolumeTests {
   private let folder = TestFolder()
+  private var trash: VolumeTrash { VolumeTrash(in: folder.path) }
   private var hasData: Bool { Disk.exists(folder.path + "/pvc-1/data") }
 
   private func released(claim: Value = ["name": "data", "namespace": "team", "uid": "1"]) throws -> VolumeView {
     try Disk.makeDirectories(folder.path + "/pvc-1/data")
     var volume = LocalVolumes.volume(
-      "pvc-1", at: folder.path + "/pvc-1", on: "a", for: VolumeClaimView([:]),
+      "pvc-1", at: folder.path + "/pvc-1", on: "a", for: VolumeClaimView(["spec": ["storageClassName": "local"]]),
       StorageClassView(["reclaimPolicy": "Delete"]))
     volume["metadata"]["uid"] = "v"
     volume["metadata"]["resourceVersion"] = "7"
@@ -22,13 +24,16 @@ import Testing
     return VolumeView(volume)
   }
 
-  private func removal(deletionAnswers code: Int = 200, claim: Value? = nil) -> LocalVolumeRemoval {
+  private func removal(deletionAnswers code: Int = 200, claim: Value? = nil, retention: Value = .null)
+    -> LocalVolumeRemoval
+  {
     LocalVolumeRemoval(
       directory: folder.path,
       fetchClaim: { _ in
         guard let claim else { throw StatusError(code: 404, reason: .unknown, message: "") }
         return claim
       },
+      fetchClass: { _ in ["metadata": ["annotations": [TrashRetention.key: retention]]] },
       delete: { name, uid, version in
         #expect([name, uid, version] == ["pvc-1", "v", "7"])
         if code != 200 { throw StatusError(code: code, reason: .unknown, message: "") }
@@ -40,15 +45,60 @@ import Testing
     let (volume, removal) = (try released(), removal(deletionAnswers: code))
     let outcome = try? await removal.discard(volume)
     #expect(outcome == ([404, 409].contains(code) ? false : nil))
-    try await removal.emptyTrash()
+    try trash.eraseDiscarded()
     #expect(hasData)
   }
 
   @Test func `the next agent finishes a removal, and touches nothing else`() async throws {
     try Disk.makeDirectories(folder.path + "/pvc-2")
-    #expect(try await removal().discard(released()))
-    try await removal(deletionAnswers: 404).emptyTrash()
+    #expect(try await removal(retention: "0").discard(released()))
+    try trash.eraseDiscarded()
     #expect(Disk.names(in: folder.path) == ["pvc-2"])
+  }
+
+  @Test(arguments: [(Value.null, Int64(259_200)), ("1h", 3_600), ("a week", 259_200)])
+  func `a deleted volume waits in the trash, and returns whole`(retention: Value, seconds: Int64) async throws {
+    #expect(try await removal(retention: retention).discard(released()))
+    try trash.eraseDiscarded()
+    let entry = try #require(try trash.entries().first)
+    #expect(!hasData && entry.expires - entry.deleted == seconds && trash.claim(of: entry) == "team/data")
+    #expect(try trash.restore(entry) && hasData)
+    // An erasure that was decided before the return finds nothing.
+    try trash.discard(entry)
+    try trash.eraseDiscarded()
+    #expect(try hasData && !trash.restore(entry) && trash.entries().isEmpty)
+  }
+
+  @Test func `the trash gives way before the disk reaches an eviction threshold, oldest first`() throws {
+    let policy = try EvictionPolicy(hard: "nodefs.available<10%,nodefs.inodesFree<5%")
+    let entries = (1...3).map { VolumeTrash.Entry(volume: "v\($0)", deleted: $0, expires: 9) }
+    var size = Disk.Size()
+    (size.bytes, size.files) = (30, 10)
+    func erased(available: Int64, freeFiles: Int64 = 1_000, measured: Int = 3) -> [String] {
+      let missing = TrashPlan.shortfall(of: (1_000, available, 1_000, freeFiles), under: policy)
+      let sizes = Dictionary(uniqueKeysWithValues: entries.prefix(measured).map { ($0, size) })
+      return TrashPlan.surplus(among: entries, sizes: sizes, missing: missing).map(\.volume)
+    }
+    #expect(
+      erased(available: 150).isEmpty && erased(available: 149) == ["v1"] && erased(available: 119) == ["v1", "v2"])
+    #expect(erased(available: 900, freeFiles: 85) == ["v1", "v2"])
+    #expect(erased(available: 0, measured: 0) == ["v1"], "one entry of unknown size may be enough")
+    let many = (0...Int64(TrashPlan.mostEntries)).map { VolumeTrash.Entry(volume: "v", deleted: $0, expires: 9) }
+    #expect(TrashPlan.surplus(among: many, sizes: [:], missing: Disk.Size()) == [many[0]])
+  }
+
+  @Test func `an inventory from before a volume doesn't declare its data gone`() throws {
+    func hasDirectory(listed: [String], at second: Int64) -> Bool? {
+      let record = VolumeInventory(volumes: listed, trashCount: 0, trashBytes: 0).annotation(
+        at: Timestamp(secondsSinceEpoch: second))
+      let volume: Value = [
+        "metadata": ["name": "pvc-1", "creationTimestamp": Value(Timestamp(secondsSinceEpoch: 100))]
+      ]
+      return VolumeInventory.hasDirectory(
+        of: VolumeView(volume), on: NodeView(["metadata": ["annotations": [VolumeInventory.key: Value(record)]]]))
+    }
+    #expect(hasDirectory(listed: ["pvc-1"], at: 100) == true && hasDirectory(listed: ["pvc-2"], at: 100) == false)
+    #expect(hasDirectory(listed: [], at: 99) == nil)
   }
 
   @Test func `a rescue counts before the controllers have changed the phase`() async throws {

@@ -93,4 +93,36 @@ extension ArchiveFile {
     #expect(catalog.expired(retention: 1, longestStep: 1, limit: .max) == [keys[0]])
     #expect([0, 29, 30].map { catalog.attachments(at: LogIndex($0)) } == [keys[0], keys[1], keys[2]])
   }
+
+  @Test func theFilesOfAnotherKeyStayUntilTheRetentionHasPassed() {
+    let settings = ArchiveSettings(interval: .seconds(1), retention: .microseconds(400))
+    func hasOutlived(snapshots count: UInt64, _ others: ArchiveFile) -> Bool {
+      let own: [ArchiveFile] = (1...count).map { .snapshot(10 * $0, at: 100 * Int64($0)) }
+      return ArchiveCatalog(history: 1, files: own).hasOutlived([others], settings)
+    }
+    #expect(!hasOutlived(snapshots: 4, .changes(1, 5, at: 50)) && hasOutlived(snapshots: 5, .changes(1, 5, at: 50)))
+    #expect(!hasOutlived(snapshots: 5, .changes(40, 45, at: 450)), "a member still writes with that key")
+  }
+
+  @Test func aDamagedFileOfKeysIsReplacedByItsCopyFirst() {
+    let keys: [ArchiveFile] = [(1, 7), (10, 8), (20, 9), (30, 8)].map { (index: UInt64, fingerprint: UInt32) in
+      var file = ArchiveFile.changes(index, index, at: Int64(index))
+      (file.kind, file.fingerprint) = (.attachments, fingerprint)
+      return file
+    }
+    #expect(
+      ArchiveCatalog(history: 1, files: keys).attachmentChoices(at: LogIndex(15)) == [1, 3, 2, 0].map { keys[$0] })
+  }
+
+  @Test func onlyANewFileWithTheMembersIDThatItDidNotWriteRevealsAnOriginal() throws {
+    let settings = ArchiveSettings(interval: .seconds(1), retention: .seconds(3_600))
+    let start = Instant(nanoseconds: 0)
+    var watch = try #require(
+      CloneWatch(
+        member: NodeID(1), history: 1, files: [.snapshot(5, at: 50)], settings: settings, time: 100, now: start))
+    watch.willWrite(.changes(5, 6, at: 110))
+    let harmless: [ArchiveFile] = [.changes(5, 6, at: 110), .changes(5, 7, at: 120, by: 2), .changes(5, 5, at: 90)]
+    #expect(!watch.findsOriginal(among: harmless) && watch.findsOriginal(among: harmless + [.changes(5, 5, at: 130)]))
+    #expect(!watch.isOver(at: start.advanced(by: settings.idleInterval * 2)))
+  }
 }

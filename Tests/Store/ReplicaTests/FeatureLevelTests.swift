@@ -32,6 +32,15 @@ import Testing
     #expect(state.commonLevel == FeatureLevel(3))
   }
 
+  @Test("Only a member that announces something else than before has changed its release")
+  func changeOfRelease() {
+    var state = ClusterState(members: [Self.member(1)])
+    let (old, new) = (ClusterCommand.announceLevels(id: NodeID(1), Self.levels(1, 2)), Self.levels(1, 3))
+    #expect(!state.isChangeOfRelease(old))
+    state.apply(old)
+    #expect(!state.isChangeOfRelease(old) && state.isChangeOfRelease(.announceLevels(id: NodeID(1), new)))
+  }
+
   @Test("The cluster's level never falls")
   func neverFalls() {
     var state = ClusterState(members: [Self.member(1)])

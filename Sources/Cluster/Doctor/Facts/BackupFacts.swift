@@ -34,7 +34,21 @@ struct BackupFacts {
           "ArchiveGap", "\(archive.destination) lacks the changes \(times)",
           remedy: "for those times, use another machine's archive; this warning ends when the gap expires"))
     }
-    return found.orOK(archive.summary(at: now))
+    if let error = archive.verification?.error {
+      let text: String = "the last trial restore of \(archive.destination) failed: \(error)"
+      found.append(
+        archive.isUnrestorable
+          ? .failure(
+            "ArchiveUnrestorable", text, remedy: "fix this error; the member takes a new snapshot, and tries again")
+          : .warning("ArchiveUnverified", text, remedy: "run 'martlet snapshot verify' on a machine with more room"))
+    }
+    let summary: String = "\(archive.summary(at: now)); \(archive.verificationSummary)"
+    if found.isEmpty, archive.verification == nil {
+      return [
+        .skipped("ArchiveUnverified", summary, remedy: "the first comes a minute after the archive's first snapshot")
+      ]
+    }
+    return found.orOK(summary)
   }
 
   private var snapshotFindings: [Finding] {

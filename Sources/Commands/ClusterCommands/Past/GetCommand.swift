@@ -38,8 +38,9 @@ struct GetCommand: AsyncParsableCommand {
 
   func run() async throws {
     let query: ObjectQuery = try selection.query(flags)
-    let found: Found? = try await flags.withPast { past, scratch in
-      try await flags.read(at: moment, past: past, scratch: scratch) { try $0.find(query) }
+    let target: ArchiveTarget? = try moment.target()
+    let found: Found? = try await flags.withPast { past in
+      try await flags.read(at: target, orFrom: moment.from, past: past) { try $0.find(query) }
     }
     guard let found else {
       throw UsageFailure("give --at, --revision or --from; for the present, use 'kubectl get'")
@@ -64,7 +65,9 @@ struct GetCommand: AsyncParsableCommand {
     case .json: print(document.indentedJSON(by: 4))
     case .name: for (selection, objects) in found { for past in objects { print(Self.name(of: past, selection)) } }
     case .table, .wide:
-      let tables: [String] = try found.filter { !$0.objects.isEmpty }.map { try table($0, namesKind: found.count > 1) }
+      let tables: [String] = found.filter { !$0.objects.isEmpty }.map {
+        table($0, at: target, namesKind: found.count > 1)
+      }
       if !tables.isEmpty { print(tables.joined(separator: "\n\n")) }
     }
     guard missing.isEmpty else { throw StartFailure("\(missing.joined(separator: ", ")) did not exist then") }
@@ -76,12 +79,12 @@ struct GetCommand: AsyncParsableCommand {
   }
 
   /// The columns of `kubectl get`. Ages count until the time that was asked for.
-  private func table(_ found: Found.Element, namesKind: Bool) throws -> String {
+  private func table(_ found: Found.Element, at target: ArchiveTarget?, namesKind: Bool) -> String {
     let printer: TablePrinter = found.selection.resource.printer
     let columns: [Int] = printer.columns.indices.filter { output == .wide || printer.columns[$0].priority == 0 }
     let showsNamespace: Bool = selection.allNamespaces && found.selection.resource.isNamespaced
     var now: Timestamp = .wallClock()
-    if case .time(let time)? = try moment.target() { now = Timestamp(secondsSinceEpoch: time / 1_000_000) }
+    if case .time(let time)? = target { now = Timestamp(secondsSinceEpoch: time / 1_000_000) }
     var rows: [[String]] = [
       (showsNamespace ? ["NAMESPACE"] : []) + columns.map { printer.columns[$0].name.uppercased() }
     ]

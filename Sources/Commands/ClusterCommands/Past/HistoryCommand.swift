@@ -1,10 +1,8 @@
-import Archive
 import ArgumentParser
 import Diagnostics
 import KubeAPI
 import PastObjects
 import Primitives
-import StoreMember
 
 /// `martlet history`: the versions of one object.
 struct HistoryCommand: AsyncParsableCommand {
@@ -30,13 +28,12 @@ struct HistoryCommand: AsyncParsableCommand {
 
   func run() async throws {
     let query: ObjectQuery = try ObjectQuery(flags.words, namespace: flags.namespace, selector: nil)
-    let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await flags.archive(for: .latest)
-    let (history, warnings): (ObjectVersions, [String]) = try await flags.withPast { past, _ in
-      try await past.versions(of: query, limit: tail < 0 ? .max : tail, in: catalog, of: source)
+    let (history, warnings): (ObjectVersions, [String]) = try await flags.withPast { past in
+      try await past.versions(of: query, limit: tail < 0 ? .max : tail, in: flags.wholeArchive(past))
     }
     for warning in warnings { printError("martlet: \(warning)") }
     guard history.versions.count + history.omitted > 0 else {
-      throw StartFailure("\(source.name) has no version of \(flags.words.joined(separator: " "))")
+      throw StartFailure("the archive has no version of \(flags.words.joined(separator: " "))")
     }
     if history.omitted > 0 { printError("\(history.omitted) older versions are left out; --tail=-1 shows all.") }
     guard output == .text else { return print(Value.array(history.versions.map(Self.value)).indentedJSON(by: 4)) }

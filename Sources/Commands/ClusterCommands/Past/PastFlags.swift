@@ -2,13 +2,10 @@ import Archive
 import ArgumentParser
 import Diagnostics
 import EtcdTools
-import Foundation
 import KubeAPI
 import Linux
 import PastObjects
 import Primitives
-import Replica
-import SnapshotStorage
 import StoreMember
 
 /// The objects that `get`, `history` and `undelete` are about, and where their past is.
@@ -28,23 +25,25 @@ struct PastFlags: ParsableArguments {
   @Option(help: .init("Further keys for encrypted objects, beside the cluster's own.", valueName: "file"))
   var encryptionProviderConfig: String?
 
+  @OptionGroup var scratch: ScratchFlags
   @OptionGroup var place: SnapshotPlace
 
   /// Calls `body` with a reader whose temporary files are removed afterwards.
-  func withPast<Outcome>(_ body: (ClusterPast, _ scratch: String) async throws -> Outcome) async throws -> Outcome {
-    let directory: String = place.dataDirectory
-    // The data's disk has room for a snapshot, while the temporary directory may be in memory.
-    let staging: StagingFolder = try StagingFolder(
-      in: access(directory, W_OK) == 0 ? directory : FileManager.default.temporaryDirectory.path)
-    defer { staging.remove() }
-    let past: ClusterPast = try ClusterPast(
-      dataDirectory: directory, keyFile: encryptionProviderConfig, scratch: staging.path)
-    return try await body(past, staging.path)
+  func withPast<Outcome>(_ body: (ClusterPast) async throws -> Outcome) async throws -> Outcome {
+    try await scratch.withScratch(near: place.dataDirectory) {
+      try await body(ClusterPast(dataDirectory: place.dataDirectory, keyFile: encryptionProviderConfig, scratch: $0))
+    }
+  }
+
+  /// All that is archived of the cluster, also from before its restores.
+  func wholeArchive(_ past: ClusterPast) async throws -> ClusterArchive {
+    let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: .latest, past)
+    return try await ClusterArchive(catalog, of: source, scratch: past.scratch)
   }
 
   /// The history for a target. While the cluster runs, this waits for the changes that are on their way to its archive.
-  func archive(for target: ArchiveTarget) async throws -> (source: ArchiveSource, catalog: ArchiveCatalog) {
-    let own: String? = ArchiveStatus.read(in: place.dataDirectory).first?.history
+  private func archive(for target: ArchiveTarget, _ past: ClusterPast) async throws -> (ArchiveSource, ArchiveCatalog) {
+    let own: String? = place.ownHistory
     let live: LiveStore? = own == nil || history != nil ? nil : try? LiveStore(dataDirectory: place.dataDirectory)
     defer { live?.close() }
     let end: ContinuousClock.Instant = .now + Self.longestWait
@@ -52,7 +51,7 @@ struct PastFlags: ParsableArguments {
     while true {
       let source: ArchiveSource = try await place.archive()
       let catalog: ArchiveCatalog? = source.catalogs.first { ArchiveFile.folder(of: $0.history) == own }
-      let isPast: Bool = target != .latest && source.catalogs.contains { $0.covers(target) }
+      let isPast: Bool = target != .latest && catalog.map { $0.covers(target) || $0.begins(after: target) } == true
       if wanted == nil, !isPast { wanted = try? await live?.revision() }
       let isBehind: Bool = !isPast && catalog?.spans.last?.endRevision ?? 0 < wanted ?? 0
       if isBehind, .now < end {
@@ -60,21 +59,21 @@ struct PastFlags: ParsableArguments {
         continue
       }
       if isBehind { printError("martlet: \(source.name) lacks the newest changes; run 'martlet doctor backup'") }
-      return (source, try source.catalog(for: target, named: history, own: own))
+      return (source, try await source.catalog(for: target, named: history, own: own, scratch: past.scratch))
     }
   }
 
-  /// Calls `body` with the state at a moment; nil if `moment` names none.
+  /// Calls `body` with the state at a target, or else in a snapshot; nil if there is neither.
   func read<Outcome: Sendable>(
-    at moment: MomentFlags, past: ClusterPast, scratch: String,
+    at target: ArchiveTarget?, orFrom file: String?, past: ClusterPast,
     _ body: @escaping @Sendable (PastState) throws -> Outcome
   ) async throws -> Outcome? {
-    if let target = try moment.target() {
-      let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: target)
+    if let target {
+      let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: target, past)
       return try await past.read(target, in: catalog, of: source, body)
     }
-    guard let file = moment.from else { return nil }
-    return try await place.bucketFlags().withPlainFile(place.snapshot(named: file), in: scratch) {
+    guard let file else { return nil }
+    return try await place.bucketFlags().withPlainFile(place.snapshot(named: file), in: past.scratch) {
       try past.read(snapshot: NodeFiles.absolute($0), body)
     }
   }
@@ -95,7 +94,7 @@ struct SelectionFlags: ParsableArguments {
 
 /// The flags that name a moment.
 struct MomentFlags: ParsableArguments {
-  @Option(help: .init("A time such as 2027-01-31T14:05:00Z, or how long ago, such as 15m.", valueName: "time"))
+  @Option(help: .init("A time: \(ArchiveTarget.timeHelp).", valueName: "time"))
   var at: String?
 
   @Option(help: .init("The moment right after the change with this resourceVersion.", valueName: "n"))
@@ -112,8 +111,6 @@ struct MomentFlags: ParsableArguments {
 
   func target() throws -> ArchiveTarget? {
     if let revision { return try .revision(revision, flag: "--revision") }
-    guard let at else { return nil }
-    guard let ago = GoDuration.parse(at) else { return try .time(at, flag: "--at") }
-    return .time(max(ReplicaService.wallClock - Int64(ago.wholeNanoseconds / 1_000), 0))
+    return try at.map { try .time($0, flag: "--at") }
   }
 }

@@ -4,7 +4,6 @@ import Diagnostics
 import KubeYAML
 import PastObjects
 import Primitives
-import StoreMember
 
 /// `martlet undelete`: manifests for what was deleted.
 struct UndeleteCommand: AsyncParsableCommand {
@@ -14,7 +13,7 @@ struct UndeleteCommand: AsyncParsableCommand {
       Run it on a control-plane machine of the running cluster, as the owner of the data directory. It changes \
       nothing. Each object is as it was before its last deletion, unless a flag names a moment. A namespace or a \
       CustomResourceDefinition comes with its objects. What exists now, and what controllers make again, is left out. \
-      Standard error says which volumes' data is gone.
+      Claims get their volumes back from the nodes' trash; standard error says whose data is gone.
 
         martlet undelete namespace shop | kubectl apply -f -
         martlet undelete configmap/settings -n shop
@@ -29,13 +28,13 @@ struct UndeleteCommand: AsyncParsableCommand {
     let live: LiveStore = try LiveStore(dataDirectory: flags.place.dataDirectory)
     defer { live.close() }
     _ = try await live.revision()
-    let plan: UndeletePlan = try await flags.withPast { past, scratch in
-      let atMoment: Undeletion? = try await flags.read(at: moment, past: past, scratch: scratch) {
+    let target: ArchiveTarget? = try moment.target()
+    let plan: UndeletePlan = try await flags.withPast { past in
+      let atMoment: Undeletion? = try await flags.read(at: target, orFrom: moment.from, past: past) {
         try Undeletion(query, in: $0)
       }
       if let atMoment { return try await atMoment.plan(beside: live, past: past) }
-      let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await flags.archive(for: .latest)
-      return try await Undeletion(query, deletedIn: catalog, of: source, past: past).plan(beside: live, past: past)
+      return try await Undeletion(query, deletedIn: flags.wholeArchive(past), past: past).plan(beside: live, past: past)
     }
     for note in plan.notes { printError(LogLines.escaped(note)) }
     guard !plan.manifests.isEmpty else {

@@ -9,12 +9,11 @@ import Linux
 import Primitives
 import SnapshotStorage
 import StoreMember
-import Supervisor
 
 /// `martlet snapshot`: backups of a whole cluster.
 struct ClusterSnapshotCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "snapshot", abstract: "Back up a cluster, list its snapshots, or restore it from one.",
+    commandName: "snapshot", abstract: "Back up a cluster, list or verify its backups, or restore it.",
     discussion: """
       A snapshot is one tar file with all objects and the cluster's keys: keep it secret, and keep a copy elsewhere, as \
       --s3 does. Volume data is not included. 'martlet up' takes a snapshot every twelve hours on each control-plane \
@@ -22,11 +21,12 @@ struct ClusterSnapshotCommand: ParsableCommand {
 
         martlet snapshot save
         martlet snapshot list
+        martlet snapshot verify
         martlet snapshot restore FILE     on a fresh machine, or after 'martlet down'
         martlet snapshot restore --to-time 2027-01-31T14:05:00Z
         martlet up
       """,
-    subcommands: [Save.self, List.self, Restore.self, SnapshotScheduleCommand.self])
+    subcommands: [Save.self, List.self, Verify.self, Restore.self, SnapshotScheduleCommand.self])
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -139,69 +139,6 @@ struct ClusterSnapshotCommand: ParsableCommand {
         try archive.verify()
       } catch { row.error = "\(error)" }
       return row
-    }
-  }
-
-  struct Restore: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-      commandName: "restore",
-      abstract: "Restore a cluster from a snapshot or to a point in time, with this machine as its first member.",
-      discussion: """
-        Stop all machines of the old cluster first. The file is verified before anything changes, and existing data is \
-        moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and the other machines rejoin it. A \
-        store-only snapshot from 'etcdctl snapshot save' works if the data directory still has the cluster's keys.
-        """)
-
-    @Argument(help: "The snapshot: a path, or a name in the snapshot directory; with --s3, a name in the bucket.")
-    var file: String?
-
-    @OptionGroup(title: "From the archive of changes, in place of a file") var point: RestorePointFlags
-
-    @OptionGroup var place: SnapshotPlace
-
-    @Option(help: "Client ports of the store's members; must match --store-ports of 'martlet up'.")
-    var storePorts = "2379,22379,32379"
-
-    @Option(help: "Amount to increase the revision by, so that clients of the old cluster relist.")
-    var bumpRevision: Int64 = 1_000_000_000
-
-    func run() async throws {
-      guard bumpRevision >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
-      let ports = try storePorts.split(separator: ",", omittingEmptySubsequences: false).map { text -> Int in
-        guard let port = Int(text), (1...65_534).contains(port) else {
-          throw UsageFailure("--store-ports: '\(text)' is not a port from 1 to 65534")
-        }
-        return port
-      }
-      guard Set(ports + ports.map { $0 + 1 }).count == 2 * ports.count else {
-        throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
-      }
-      let directory = place.dataDirectory
-      let restore: ClusterRestore = ClusterRestore(directory: directory, storePorts: ports, bump: bumpRevision)
-      let outcome: (revision: Int64, aside: String?) = try await perform(restore)
-      print("Restored \(directory) at revision \(outcome.revision).")
-      if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
-      let service = directory == SystemService.dataDirectory ? " --service" : ""
-      let portFlag = ports == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
-      print(
-        """
-        Start the cluster with its previous flags, then rejoin the other machines:
-
-          martlet up\(service) --data-dir \(directory)\(portFlag)
-        """)
-    }
-
-    private func perform(_ restore: ClusterRestore) async throws -> (revision: Int64, aside: String?) {
-      if let target = try point.target(file: file) {
-        try restore.checkNothingRuns()
-        return try await point.withSnapshot(at: target, of: place.archive(), in: restore.directory, restore.run)
-      }
-      let snapshot: String = try place.snapshot(named: file ?? "")
-      // Check before the download, so that the user doesn't wait for it only to get this error.
-      try restore.checkNothingRuns()
-      return try await place.bucketFlags().withPlainFile(snapshot, in: restore.directory) {
-        try restore.run(from: NodeFiles.absolute($0))
-      }
     }
   }
 }

@@ -6,6 +6,7 @@ import Foundation
 import Linux
 import Machines
 import Primitives
+import SnapshotStorage
 import StoreMember
 import Supervisor
 
@@ -55,6 +56,9 @@ struct SnapshotPlace: ParsableArguments {
     }
     return path
   }
+
+  /// The history that this machine's store writes to.
+  var ownHistory: String? { ArchiveStatus.read(in: dataDirectory).first?.history }
 
   /// The archive of changes in the bucket or in the snapshot directory.
   func archive() async throws -> ArchiveSource { try await bucketFlags().archive(orIn: folder) }

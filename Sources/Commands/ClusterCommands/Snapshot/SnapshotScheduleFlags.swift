@@ -61,7 +61,7 @@ struct SnapshotScheduleFlags: ParsableArguments, Sendable {
     let folder: String = (etcdSnapshotDir?.nilIfEmpty).map(NodeFiles.absolute) ?? dataDirectory + "/snapshots"
     return [
       "--etcd-archive", "--etcd-snapshot-dir=\(folder)", "--etcd-archive-cluster-dir=\(dataDirectory)",
-      "--etcd-archive-cluster-files=\(ClusterRestore.archivedFiles.joined(separator: ","))",
+      "--etcd-archive-cluster-files=\(ClusterBackup.archivedFiles.joined(separator: ","))",
     ] + archive.arguments + s3.arguments
   }
 

@@ -12,7 +12,7 @@ public struct ArchiveFlags: ParsableArguments, Sendable {
   @Option(
     help: .init(
       "How far back the archive of changes reaches (default: \(ArchivePlan.defaultRetention)).", valueName: "duration"))
-  var etcdArchiveRetention: String?
+  public var etcdArchiveRetention: String?
 
   @Option(
     help: .init(
@@ -31,9 +31,9 @@ public struct ArchiveFlags: ParsableArguments, Sendable {
   }
 
   public func plan(folder: String, remote: BackupPlan.Remote?) throws -> ArchivePlan {
-    guard let retention = GoDuration.parse(etcdArchiveRetention ?? ArchivePlan.defaultRetention),
+    guard let retention = TypedTime.duration(etcdArchiveRetention ?? ArchivePlan.defaultRetention),
       Self.retentions.contains(retention)
-    else { throw UsageFailure("--etcd-archive-retention must be a duration such as 72h, from 10s to 1440h") }
+    else { throw UsageFailure("--etcd-archive-retention must be a duration such as 72h or 7d, from 10s to 1440h") }
     let bytes: Int64 = etcdArchiveMaxBytes ?? ArchivePlan.defaultMaxBytes
     guard bytes >= Self.leastBytes else {
       throw UsageFailure("--etcd-archive-max-bytes must be at least \(Self.leastBytes)")

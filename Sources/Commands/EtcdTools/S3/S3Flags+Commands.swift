@@ -36,8 +36,8 @@ extension S3Flags {
   ///
   /// - Parameters:
   ///   - snapshot: a path; with `--etcd-s3`, a name in the folder or an `s3://` URL.
-  ///   - directory: holds the temporary copy.
-  public func withPlainFile<Outcome>(_ snapshot: String, in directory: String, _ body: (String) throws -> Outcome)
+  ///   - scratch: holds the temporary copy.
+  public func withPlainFile<Outcome>(_ snapshot: String, in scratch: Scratch, _ body: (String) async throws -> Outcome)
     async throws -> Outcome
   {
     var (flags, name): (S3Flags, String) = (self, snapshot)
@@ -49,23 +49,27 @@ extension S3Flags {
       (flags.etcdS3EncryptionKeyFile, flags.etcdS3Unencrypted) = (nil, false)
     }
     let bucket: SnapshotBucket? = try flags.isOn() ? flags.open() : nil
-    if bucket == nil, etcdS3EncryptionKeyFile == nil, !SnapshotDecoder.isEncrypted(name) { return try body(name) }
+    if bucket == nil, etcdS3EncryptionKeyFile == nil, !SnapshotDecoder.isEncrypted(name) { return try await body(name) }
     guard !name.isEmpty, !name.hasSuffix("/") else { throw UsageFailure("'\(snapshot)' names no snapshot") }
 
     let origin: String = (bucket?.url ?? "") + name
-    let staging: StagingFolder = try StagingFolder(in: directory)
+    let staging: StagingFolder = try StagingFolder(in: scratch.path)
     defer { staging.remove() }
     let (path, file): (String, FileHandle) = try staging.createFile("snapshot")
+    func write(_ piece: Data) throws {
+      try scratch.checkRoom(for: piece.count)
+      try file.write(contentsOf: piece)
+    }
     do {
       if let bucket {
-        try await bucket.download(name) { try file.write(contentsOf: $0) }
+        try await bucket.download(name, emit: write)
       } else {
-        try SnapshotDecoder.decode(file: name, key: key()) { try file.write(contentsOf: $0) }
+        try SnapshotDecoder.decode(file: name, key: key(), emit: write)
       }
     } catch let error as CocoaError {
-      throw StartFailure("cannot copy \(origin) to \(directory): \(StagingFolder.reason(error))").caused(by: error)
+      throw StartFailure("cannot copy \(origin) to \(scratch.path): \(StagingFolder.reason(error))").caused(by: error)
     } catch { throw StartFailure("cannot read \(origin)", cause: error) }
-    do { return try body(path) } catch let failure as StartFailure {
+    do { return try await body(path) } catch let failure as StartFailure {
       // The copy's name means nothing to the user.
       throw StartFailure(failure.description.replacing(path, with: origin)).caused(by: failure)
     }

@@ -1,11 +1,7 @@
-import Archive
 import ArgumentParser
 import Diagnostics
 import EtcdStorage
-import Foundation
-import Persistence
 import Primitives
-import Replica
 import SnapshotStorage
 import StoreMember
 
@@ -23,7 +19,7 @@ struct SnapshotTool: ParsableCommand {
         martlet util snapshot restore backup.snap --data-dir restored
         martlet store --data-dir restored
       """,
-    subcommands: [Save.self, List.self, Status.self, Restore.self])
+    subcommands: [Save.self, List.self, Status.self, Verify.self, Restore.self])
 
   struct Save: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -88,7 +84,9 @@ struct SnapshotTool: ParsableCommand {
       guard let format = CtlPrinter.Format(rawValue: writeOut), format != .protobuf else {
         throw UsageFailure("--write-out must be simple, fields, table or json, not '\(writeOut)'")
       }
-      try await s3.withPlainFile(file, in: FileManager.default.temporaryDirectory.path) {
+      let scratch: Scratch = try Scratch(near: nil, sparesDisk: false)
+      defer { scratch.remove() }
+      try await s3.withPlainFile(file, in: scratch) {
         try Self.report($0, CtlPrinter(format, isHex: false))
       }
     }
@@ -124,82 +122,6 @@ struct SnapshotTool: ParsableCommand {
       case .protobuf: throw printer.unsupported
       }
       printer.flush()
-    }
-  }
-
-  struct Restore: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-      commandName: "restore",
-      abstract: "Create the data directory of a new cluster's member from a snapshot or an archive.",
-      discussion: """
-        Every member of the new cluster is restored from the same file, each with its own name and peer URL and all \
-        with the same --initial-cluster. By default the revision is increased, and all earlier ones are compacted: \
-        clients that watched the lost cluster must relist, and none mistakes a new revision for an old one that it has \
-        seen.
-        """)
-
-    @Argument(help: "The snapshot file; with --s3, its name in the bucket.")
-    var file: String?
-
-    @OptionGroup(title: "From the archive of changes, in place of a file") var point: RestorePointFlags
-
-    @Option(help: "The snapshot directory with the archive, unless that is in a bucket.")
-    var dir: String?
-
-    @OptionGroup(title: "Member")
-    var member: FoundingMember
-
-    @Option(help: "Amount to increase the revision by.")
-    var bumpRevision: Int64 = 1_000_000_000
-
-    @Flag(inversion: .prefixedNo, help: "Compact all earlier revisions (needed unless --bump-revision is 0).")
-    var markCompacted = true
-
-    @Flag(help: "Ignore the SHA-256 at the snapshot's end.")
-    var skipHashCheck = false
-
-    @Option(help: .init("Ignored; accepted for etcdutl compatibility.", visibility: .hidden))
-    var initialMemoryMapSize: UInt64?
-
-    @OptionGroup(title: "S3") var s3: S3Flags
-
-    func run() async throws {
-      guard bumpRevision >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
-      guard markCompacted || bumpRevision == 0 else {
-        throw UsageFailure(
-          "--no-mark-compacted needs --bump-revision 0: the skipped revisions have no history")
-      }
-      let target: ArchiveTarget? = try point.target(file: file)
-      guard dir == nil || target != nil && !s3.etcdS3 else {
-        throw UsageFailure("--dir can't be combined with a snapshot or --etcd-s3")
-      }
-      let place = try member.place()
-      // The data's disk has room for a snapshot, while the temporary directory may be in memory.
-      let parent: String = URL(filePath: place.directory).deletingLastPathComponent().path
-      let scratch: String = access(parent, W_OK) == 0 ? parent : FileManager.default.temporaryDirectory.path
-      guard let target else {
-        return try await s3.withPlainFile(file ?? "", in: scratch) { try restore($0, at: place) }
-      }
-      try await point.withSnapshot(at: target, of: s3.archive(orIn: dir), in: scratch) { path, _ in
-        try restore(path, named: "\(target)", at: place)
-      }
-    }
-
-    private func restore(_ file: String, named name: String? = nil, at place: FoundingMember.Place) throws {
-      // A member's own snapshot has checksums inside, which reading it verifies.
-      if (try? SnapshotRestore.isOwnFile(file, fileSystem: LinuxFileSystem())) != true {
-        try ClientSnapshotFile(file).verify(skipsHashCheck: skipHashCheck)
-      }
-      do {
-        let revision = try SnapshotRestore.restore(
-          file, into: place.directory, logDirectory: place.logDirectory, identity: place.identity,
-          founders: place.founders,
-          bump: bumpRevision, fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget)
-        try place.settle()
-        print("restored \(place.directory) at revision \(revision)")
-      } catch {
-        throw StartFailure("cannot restore \(name ?? file)", cause: error)
-      }
     }
   }
 }

@@ -55,7 +55,7 @@ public struct Verdict: Sendable {
   }
 
   /// - Parameter backups: `destination`, `lastSuccess`, `due`, `overdue`, `error` and `archives`, which have the last
-  ///   two as well; null without a schedule.
+  ///   two as well, and `unrestorable`; null without a schedule.
   public mutating func add(backups: Value) {
     document["backups"] = backups.isNull ? ["scheduled": false] : backups
     if backups["overdue"] == true {
@@ -66,7 +66,13 @@ public struct Verdict: Sendable {
     if backups["archives"].elements.contains(where: { $0["overdue"] == true || !$0["error"].isNull }) {
       failures.append("Changes are not being archived")
     }
+    if backups["archives"].elements.contains(where: { $0["unrestorable"] == true }) {
+      failures.append("A trial restore of the archive failed")
+    }
   }
+
+  /// Adds a part that informs, and doesn't change the verdict. A null part is left out.
+  public mutating func note(_ name: String, _ part: Value) { document[name] = part }
 
   public var value: Value {
     let waits: [String] =

@@ -1,5 +1,6 @@
 import ClusterHealth
 import KubeAPI
+import LocalVolumeRules
 
 /// What the census keeps of one object. Pure.
 protocol CensusEntry: Sendable {
@@ -45,6 +46,7 @@ struct NodeEntry: CensusEntry {
   /// Such as `MemoryPressure`.
   let pressures: [String]
   let allocatable: Room
+  let trash: (count: Int, bytes: Int64)
 
   init(_ object: Value) {
     let node = NodeView(object)
@@ -52,6 +54,7 @@ struct NodeEntry: CensusEntry {
     isCordoned = node.isUnschedulable
     pressures = node.conditions.filter { $0["status"] == "True" }.compactMap { $0["type"].string }
       .filter { $0.hasSuffix("Pressure") }
+    trash = VolumeInventory(of: node).map { ($0.trashCount, $0.trashBytes) } ?? (0, 0)
     let amounts = node.allocatable
     allocatable = Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: amounts["pods"].value)
   }

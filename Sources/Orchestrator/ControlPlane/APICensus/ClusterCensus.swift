@@ -100,6 +100,20 @@ package actor ClusterCensus {
     return nodes.map { ($0.name, $1.ready, $1.isCordoned, $1.pressures) }
   }
 
+  /// The deleted volumes that nodes keep, with the nodes that keep the most; null if there are none.
+  package func trash() async -> Value {
+    await refresh()
+    let keepers: Entries<NodeEntry> = nodes.filter { $0.entry.trash.count > 0 }
+    guard !keepers.isEmpty else { return .null }
+    let items: [Value] = keepers.sorted { $0.entry.trash.bytes > $1.entry.trash.bytes }.prefix(Verdict.listed).map {
+      ["name": Value($0.name), "volumes": Value($1.trash.count), "bytes": Value($1.trash.bytes)]
+    }
+    return [
+      "volumes": Value(keepers.reduce(0) { $0 + $1.entry.trash.count }),
+      "bytes": Value(keepers.reduce(Int64(0)) { $0 &+ $1.entry.trash.bytes }), "items": .array(items),
+    ]
+  }
+
   package func nodes(_ query: NodeQuery) async -> Value {
     await refresh()
     var requested: [String: Room] = [:]

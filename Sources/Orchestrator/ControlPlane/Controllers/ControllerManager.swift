@@ -16,6 +16,8 @@ public struct ControllerManager: Sendable {
   private let accounts: ControllerAccounts?
   private let election: LeaderElection
   private let log: Logger
+  /// The retention of the cluster's archive, as a duration's text; nil for the default.
+  public var archiveRetention: String?
 
   /// How much longer than for all other kinds the controllers wait for the list of Secrets.
   private static let secretsWait: Duration = .seconds(10)
@@ -54,14 +56,16 @@ public struct ControllerManager: Sendable {
       await election.run { [monitoring, authority, podCIDRAllocators, loadBalancer, addOnObjects, accounts] in
         let context = ControllerContext(
           client: client, rootCertificates: certificates, monitoring: monitoring, authority: authority, log: log)
-        await onEventLoops { await Self.work(context, podCIDRAllocators, loadBalancer, addOnObjects, accounts) }
+        await onEventLoops {
+          await Self.work(context, podCIDRAllocators, loadBalancer, addOnObjects, accounts, archiveRetention)
+        }
       }
     }
   }
 
   private static func work(
     _ context: ControllerContext, _ podCIDRAllocators: [PodCIDRAllocator], _ loadBalancer: LoadBalancerSettings,
-    _ addOnObjects: [AddOnObject], _ accounts: ControllerAccounts?
+    _ addOnObjects: [AddOnObject], _ accounts: ControllerAccounts?, _ archiveRetention: String?
   ) async {
     let quotas: ResourceQuotaController = ResourceQuotaController(context)
     var controllers: [(ControllerAccounts.Identity, @Sendable () async -> Void)] = [
@@ -85,7 +89,7 @@ public struct ControllerManager: Sendable {
       ("ttl-controller", NodeTTLController(context).run),
       ("node-controller", TaintEvictionController(context).run),
       ("pod-garbage-collector", PodGarbageController(context).run),
-      ("persistent-volume-binder", VolumeController(context).run),
+      ("persistent-volume-binder", VolumeController(context, archiveRetention: archiveRetention).run),
       ("attachdetach-controller", AttachDetachController(context).run),
       ("volumeattributesclass-protection-controller", AttributesClassController(context).run),
       ("ephemeral-volume-controller", EphemeralVolumeController(context).run),

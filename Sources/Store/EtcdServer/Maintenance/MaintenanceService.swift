@@ -64,7 +64,7 @@ final class MaintenanceService {
     }
   }
 
-  /// No older version can read this one's files, so every target is invalid and no downgrade is ever in flight. The
+  /// No version of etcd can read Martlet's files, so every target is invalid and no downgrade is ever in flight. The
   /// errors are etcd's.
   private func downgrade(_ call: Call, _ request: Etcdserverpb_DowngradeRequest) {
     let error: EtcdError

@@ -14,6 +14,7 @@ extension ReplicaCore {
     case .normal:
       if entry.payload.first == ClusterCommand.marker {
         if let command = ClusterCommand.carried(by: entry) {
+          if cluster.isChangeOfRelease(command) { lastUpgrade = entry.index }
           applyChange(command)
           announcer.applied(command, term: entry.term)
           stopIfLevelIsUnknown()

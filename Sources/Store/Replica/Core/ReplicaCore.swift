@@ -118,6 +118,8 @@ public struct ReplicaCore {
   var changes: ClusterChanges
   /// The newest change that this member proposed as leader.
   var lastChange = LogIndex.zero
+  /// The newest entry since the start in which a member announced another release or other levels than before.
+  public internal(set) var lastUpgrade: LogIndex = .zero
   var activity: PeerActivity
   var announcer: MemberAnnouncer
   var quotaAlarm: QuotaAlarm

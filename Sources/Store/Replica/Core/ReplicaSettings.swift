@@ -29,6 +29,9 @@ public struct ReplicaSettings: Sendable {
   public var maximumLearners = 1
   /// The feature levels that this member knows; others than the release's are for tests.
   public var levels = FeatureLevel.known
+  /// How long the feature level stays after all members know a higher one. Unless this is zero, the shell measures the
+  /// time and calls `finalizeUpgrade`.
+  public var upgradeHold: Duration = .zero
   /// Bytes of one piece of a snapshot file on its way to a member.
   public var snapshotChunkBytes = ReplicaLimits.snapshotChunkBytes
   /// How often the leader compares the members' states; nil for never.

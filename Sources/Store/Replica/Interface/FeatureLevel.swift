@@ -13,10 +13,13 @@ import Primitives
 // know, and once that is higher than the cluster's, an entry says so. From that entry on, and not before, members
 // may propose what the level added. The cluster's level never falls.
 //
+// So that an upgrade can be undone, that entry waits until the upgrade is *finalized*, by an operator or after
+// `ReplicaSettings.upgradeHold`. Only a new cluster, which begins at level 1, rises at once.
+//
 //     members know     cluster's level
 //     1 1 1            1
 //     1 1 1..2         1                  the first one is upgraded
-//     1..2 1..2 1..2   2                  the last one tells its range: the leader raises the level
+//     1..2 1..2 1..2   2                  the last one tells its range, and the upgrade is finalized
 //     1..2 1..2 1..3   2
 //
 // Releases before level 2 tell nothing, and ignore the entries that do: a member that has told nothing counts as

@@ -7,8 +7,8 @@ struct ArchiveBucket: Sendable {
   /// What a listing has found.
   struct Listing: Sendable {
     var files: [ArchiveFile] = []
-    /// Objects that were written with another key, or without one.
-    var foreign: [(name: String, last: LogIndex)] = []
+    /// The objects that were written with another key, or without one, by the suffix of their names.
+    var foreign: [String: [ArchiveFile]] = [:]
   }
 
   let bucket: SnapshotBucket
@@ -26,15 +26,20 @@ struct ArchiveBucket: Sendable {
     for (name, size) in try await bucket.objects(in: folder, after: start.map(ArchiveFile.prefix)) {
       let plain: String = SnapshotBucket.withoutArchiveSuffix(name)
       guard let file = ArchiveFile(name: plain, bytes: size) else { continue }
-      if plain + suffix == name { listing.files.append(file) } else { listing.foreign.append((name, file.last)) }
+      let found: String = String(name.dropFirst(plain.count))
+      if found == suffix { listing.files.append(file) } else { listing.foreign[found, default: []].append(file) }
     }
     return listing
   }
 
-  /// Removes expired files, and the objects of earlier keys that are at least as old.
-  func remove(_ files: [ArchiveFile], of listing: Listing) async throws {
-    guard let newest = files.last?.last else { return }
-    try await bucket.delete(files.map(name) + listing.foreign.filter { $0.last <= newest }.map { folder + $0.name })
+  /// The names of the other keys' objects whose retention is over.
+  ///
+  /// - Parameter listing: of the whole history.
+  func outlivedObjects(in listing: Listing, _ settings: ArchiveSettings) -> [String] {
+    let all: ArchiveCatalog = ArchiveCatalog(history: 0, files: listing.files + listing.foreign.values.joined())
+    return listing.foreign.filter { all.hasOutlived($0.value, settings) }.flatMap { suffix, files in
+      files.map { folder + $0.name + suffix }
+    }
   }
 
   /// Uploads a snapshot and reads it back, after freeing the parts that this writer's earlier uploads have left.

@@ -13,13 +13,15 @@ public struct ArchivePlan: Sendable {
   private static let mostAttachmentBytes: Int = 1 << 20
 
   /// The snapshot directory, which gets a folder for the archive.
-  let folder: String
+  public let folder: String
   let remote: BackupPlan.Remote?
   let retention: Duration
   /// The most that the cluster's files in `folder` take.
   let maxBytes: UInt64
   /// Files that are archived whenever they change, by their paths below a directory.
   public var attachments: (directory: String, names: [String])?
+  /// The arguments with which this program verifies the folder's and the bucket's archive, and reports in JSON.
+  public var verifyArguments: (folder: [String], bucket: [String]) = ([], [])
 
   public init(folder: String, remote: BackupPlan.Remote?, retention: Duration, maxBytes: UInt64) {
     (self.folder, self.remote, self.retention, self.maxBytes) = (folder, remote, retention, maxBytes)

@@ -41,6 +41,13 @@ actor ArchiveTask {
   /// The task that archives a snapshot, while one does.
   private var snapshot: Task<Void, Never>?
   private var nextSnapshot: (at: ContinuousClock.Instant, pause: Duration) = (.now, .zero)
+  /// Whether a trial restore has met damage, which a new snapshot leaves behind.
+  private var needsSnapshot: Bool = false
+  private var trials: TrialSchedule
+  /// The task that makes a trial restore, while one does.
+  private var trial: Task<Void, Never>?
+  private var cloneWatch: CloneWatch?
+  private var hasListed: Bool = false
   private var errors: (changes: String?, snapshot: String?) = (nil, nil)
   private var isStopping: Bool = false
   /// The pause between two steps, which a stop cuts short.
@@ -60,22 +67,29 @@ actor ArchiveTask {
     status = ArchiveStatus(
       destination: (remote?.url ?? plan.folder + "/") + ArchiveFolder.name,
       overdueAfter: SnapshotSchedule.now + Limits.grace)
+    let earlier: ArchiveStatus? = ArchiveStatus.read(ofMember: directories[0], isBucket: remote != nil)
+    trials = TrialSchedule(
+      retention: plan.retention, earlier: earlier?.destination == status.destination ? earlier?.verification : nil)
     threads.start()
   }
 
   /// Returns when it is cancelled, or after `stop` once the last changes are archived.
   func run() async {
     let start: ContinuousClock.Instant = .now
-    defer { snapshot?.cancel() }
+    defer { for task in [snapshot, trial] { task?.cancel() } }
     while !Task.isCancelled {
       let member: ReplicaStatus = replica.status
       let step: Archiver.Step = archiver.next(member, limit: limit, now: now)
-      do { try await perform(step) } catch {
+      do {
+        try await perform(step)
+        try await watchForOriginal()
+      } catch {
         if Task.isCancelled || isStopping { return }
         archiver.failed(now: now)
         note(&errors.changes, error, "cannot archive changes")
       }
       startSnapshotIfDue()
+      startTrialIfDue(member)
       await publish(member)
       guard case .wait = step else { continue }
       if isStopping { return }
@@ -89,6 +103,7 @@ actor ArchiveTask {
     isStopping = true
     archiver.hurry()
     snapshot?.cancel()
+    trial?.cancel()
     sleeper?.cancel()
   }
 
@@ -116,19 +131,28 @@ actor ArchiveTask {
     }
   }
 
+  private func files(of history: UInt64, from start: LogIndex?) async throws -> ArchiveBucket.Listing {
+    if let bucket { return try await ArchiveBucket(history: history, in: bucket).list(from: start) }
+    let folder: ArchiveFolder = ArchiveFolder(history: history, in: archive)
+    return try await threads.runIfActive {
+      try SecretFiles(directory: folder.path).prepare()
+      return ArchiveBucket.Listing(files: try folder.list(from: start))
+    }
+  }
+
   private func list(from start: LogIndex?) async throws {
-    let folder: ArchiveFolder = ArchiveFolder(history: archiver.history, in: archive)
-    var listing: ArchiveBucket.Listing = ArchiveBucket.Listing()
-    if let open = remote?.open {
-      let opened: SnapshotBucket = try await threads.runIfActive(open)
-      bucket = opened
-      listing = try await ArchiveBucket(history: archiver.history, in: opened).list(from: start)
-    } else {
-      listing.files = try await threads.runIfActive {
-        try SecretFiles(directory: folder.path).prepare()
-        return try folder.list(from: start)
-      }
-      await measureShare(of: folder, used: start == nil ? listing.files.reduce(0) { $0 + $1.bytes } : nil)
+    let history: UInt64 = archiver.history
+    if let open = remote?.open { bucket = try await threads.runIfActive(open) }
+    let listing: ArchiveBucket.Listing = try await files(of: history, from: start)
+    if bucket == nil {
+      await measureShare(
+        of: ArchiveFolder(history: history, in: archive),
+        used: start == nil ? listing.files.reduce(0) { $0 + $1.bytes } : nil)
+    }
+    if !exchange(&hasListed, with: true) {
+      cloneWatch = CloneWatch(
+        member: replica.identity.member, history: history, files: listing.files, settings: settings,
+        time: ReplicaService.wallClock, now: now)
     }
     let expired: [ArchiveFile] = archiver.listed(
       listing.files, isWhole: start == nil, replica.status, limit: limit, now: now)
@@ -137,19 +161,40 @@ actor ArchiveTask {
       (errors, hasBegun) = ((nil, nil), hasBegun || archiver.head != nil)
       status.overdueAfter = status.checked + settings.listingInterval.components.seconds + Limits.grace
     }
-    guard !expired.isEmpty else { return }
+    var outlived: [String] = []
+    if let bucket, start == nil, archiver.isWriter, archiver.hasSnapshot {
+      outlived = ArchiveBucket(history: history, in: bucket).outlivedObjects(in: listing, settings)
+    }
+    guard expired.count + outlived.count > 0 else { return }
     do {
-      if let bucket {
-        try await ArchiveBucket(history: archiver.history, in: bucket).remove(expired, of: listing)
-      } else {
-        try await threads.runIfActive { try folder.remove(expired) }
-      }
+      try await remove(expired, of: history)
+      try await bucket?.delete(outlived)
       log.info(
         "removed {count} expired files from {archive}",
-        metadata: ["count": "\(expired.count)", "archive": "\(status.destination)"])
+        metadata: ["count": "\(expired.count + outlived.count)", "archive": "\(status.destination)"])
     } catch {
       log.warning("cannot remove expired files from the archive: {error}", metadata: ["error": "\(error)"])
     }
+  }
+
+  private func remove(_ files: [ArchiveFile], of history: UInt64) async throws {
+    if let bucket { return try await bucket.delete(files.map(ArchiveBucket(history: history, in: bucket).name)) }
+    try await threads.runIfActive { [archive] in try ArchiveFolder(history: history, in: archive).remove(files) }
+  }
+
+  /// Takes the next step of the `CloneWatch`.
+  private func watchForOriginal() async throws {
+    guard let watch = cloneWatch, !isStopping else { return }
+    // Any member of a cloned cluster may be the one that notices.
+    guard watch.history == archiver.history else {
+      if snapshot != nil { return }
+      cloneWatch = nil
+      return try await remove(watch.written, of: watch.history)
+    }
+    if watch.isOver(at: now) { cloneWatch = nil }
+    guard cloneWatch?.takeListing(at: now) == true else { return }
+    let files: [ArchiveFile] = try await files(of: watch.history, from: watch.start).files
+    if cloneWatch?.findsOriginal(among: files) == true { archiver.leaveHistory() }
   }
 
   /// - Parameter used: the history's bytes; nil for those that the archiver has counted.
@@ -188,7 +233,9 @@ actor ArchiveTask {
     }
   }
 
-  private func store(_ content: ArchiveContent) async throws {
+  /// - Returns: the file's size.
+  private func put(_ content: ArchiveContent) async throws -> Int {
+    if content.history == cloneWatch?.history { cloneWatch?.willWrite(content.file) }
     let bytes: [UInt8] = try await threads.runIfActive { content.encoded() }
     let folder: ArchiveFolder = ArchiveFolder(history: content.history, in: archive)
     if let bucket {
@@ -196,27 +243,32 @@ actor ArchiveTask {
     } else {
       try await threads.runIfActive { try folder.write(bytes, as: content.file) }
     }
-    if archiver.wrote(content.file, bytes: bytes.count), let gap = archiver.gap {
+    return bytes.count
+  }
+
+  private func store(_ content: ArchiveContent) async throws {
+    let size: Int = try await put(content)
+    if archiver.wrote(content.file, bytes: size), let gap = archiver.gap {
       log.warning(
         "{archive} has a gap from {from} to {to}, unless another member fills it: this one no longer has those changes",
         metadata: [
           "archive": "\(status.destination)", "from": "\(gap.from.archiveTimeText)", "to": "\(gap.to.archiveTimeText)",
         ])
     }
-    if bucket == nil { await measureShare(of: folder) }
+    if bucket == nil { await measureShare(of: ArchiveFolder(history: content.history, in: archive)) }
   }
 
   // MARK: Snapshots
 
   private func startSnapshotIfDue() {
     guard snapshot == nil, !isStopping, .now >= nextSnapshot.at,
-      archiver.isSnapshotDue(limit: limit, time: ReplicaService.wallClock)
+      archiver.isSnapshotDue(limit: limit, time: ReplicaService.wallClock, isDemanded: needsSnapshot)
     else { return }
     snapshot = Task {
       defer { snapshot = nil }
       do {
         try await archiveSnapshot()
-        (nextSnapshot.pause, errors.snapshot) = (.zero, nil)
+        (nextSnapshot.pause, errors.snapshot, needsSnapshot) = (.zero, nil, false)
       } catch {
         if Task.isCancelled { return }
         let pause: Duration = min(
@@ -238,6 +290,12 @@ actor ArchiveTask {
           + "--etcd-archive-max-bytes, or free disk space")
     }
     defer { archiver.snapshotEnded(file, of: history) }
+    let attachments: [String: [UInt8]] = try await threads.runIfActive(plan.readAttachments)
+    if let copy = archiver.content(ofAttachments: attachments, after: file.last, at: file.time), copy.history == history
+    {
+      _ = try await put(copy)
+    }
+    if history == cloneWatch?.history { cloneWatch?.willWrite(file) }
     if let bucket {
       try await ArchiveBucket(history: history, in: bucket).upload(written.path, as: file)
     } else {
@@ -270,6 +328,40 @@ actor ArchiveTask {
     return (archiver.file(for: task, at: time), written)
   }
 
+  // MARK: Trial restores
+
+  /// Every member tries its bucket, since each has its own key and credentials. A folder is tried by its writer.
+  private func startTrialIfDue(_ member: ReplicaStatus) {
+    let history: String = ArchiveFile.folder(of: archiver.history)
+    let keys: String = "\(history) \(archiver.attachmentsFingerprint)\(bucket?.archiveSuffix ?? "")"
+    guard trial == nil, snapshot == nil, !isStopping, archiver.hasSnapshot, errors.changes == nil,
+      archiver.isWriter || bucket != nil, trials.isDue(keys: keys, at: SnapshotSchedule.now)
+    else { return }
+    let restore: TrialRestore = TrialRestore(
+      arguments: (bucket == nil ? plan.verifyArguments.folder : plan.verifyArguments.bucket) + ["--history=\(history)"],
+      folder: archive, budgetBytes: member.memory?.budgetBytes)
+    trial = Task {
+      let outcome: TrialRestore.Outcome = await restore.run()
+      trial = nil
+      if Task.isCancelled { return }
+      trials.ended(outcome, keys: keys, at: SnapshotSchedule.now)
+      let place: Logger.MetadataValue = "\(status.destination)"
+      switch outcome {
+      case .restored(let report):
+        needsSnapshot = report.warnings.contains { $0.hasSuffix(ReplayedArchive.avoidedDamage) }
+        log.info(
+          "a trial restore of {archive} reached revision {revision}",
+          metadata: ["archive": place, "revision": "\(report.revision)"])
+        for warning in report.warnings {
+          log.warning("{archive}: {error}", metadata: ["archive": place, "error": "\(warning)"])
+        }
+      case .failed(let reason), .inconclusive(let reason):
+        if case .failed = outcome { needsSnapshot = true }
+        log.error("a trial restore of {archive} failed: {error}", metadata: ["archive": place, "error": "\(reason)"])
+      }
+    }
+  }
+
   // MARK: Status
 
   /// Logs only the first of a series of errors, since each attempt names another file.
@@ -284,6 +376,7 @@ actor ArchiveTask {
     (status.isWriter, status.error) = (archiver.isWriter, errors.changes ?? errors.snapshot)
     status.newestChange = archiver.newestChange == 0 ? nil : archiver.newestChange / second
     status.gap = archiver.gap.map { ArchiveStatus.Gap(from: $0.from / second, to: ($0.to + second - 1) / second) }
+    status.verification = trials.verification
     status.waitsForUpgrade = member.isReady && member.featureLevel < .archive
     if status.waitsForUpgrade, status.isOverdue(at: SnapshotSchedule.now + Limits.grace / 2) {
       status.overdueAfter = SnapshotSchedule.now + Limits.grace

@@ -42,6 +42,8 @@ struct SimulatedArchive {
 final class ArchivingMember {
   var archiver: Archiver
   var upload: ArchiveContent?
+  /// Begun at the first listing. No member here has a clone, so the watch must never find one.
+  var cloneWatch: CloneWatch?
 
   init(_ archiver: Archiver) { self.archiver = archiver }
 }
@@ -67,6 +69,7 @@ extension SimulatedWorld {
     let reading: Instant = members[position].clock.reading(at: now)
     if let content = member.upload.take() {
       let bytes: [UInt8] = content.encoded()
+      member.cloneWatch?.willWrite(content.file)
       if isReachable || archive.random.oneIn(2) {
         try archive.bucket.replace(content.file.name, in: SimulatedArchive.folder, with: bytes)
         archive.files[content.history, default: []].append(content.file)
@@ -93,6 +96,14 @@ extension SimulatedWorld {
       guard isReachable else { return member.archiver.failed(now: reading) }
       let history: UInt64 = member.archiver.history
       let listed: [ArchiveFile] = archive.files[history, default: []].filter { $0.last >= start ?? .zero }
+      member.cloneWatch =
+        member.cloneWatch
+        ?? CloneWatch(
+          member: members[position].id, history: history, files: listed, settings: archive.settings, time: wallClock,
+          now: reading)
+      if member.cloneWatch?.findsOriginal(among: listed) == true {
+        throw Violation("\(name(position)) takes itself for a clone", now)
+      }
       let expired: Set<ArchiveFile> = Set(
         member.archiver.listed(listed, isWhole: start == nil, running.status, limit: .max, now: reading))
       archive.files[history]?.removeAll(where: expired.contains)
@@ -122,6 +133,7 @@ extension SimulatedWorld {
     else { return }
     let file: ArchiveFile = member.archiver.file(for: task, at: wallClock)
     try archive.bucket.perform([.rename(from: written.path, to: "\(SimulatedArchive.folder)/\(file.name)")])
+    member.cloneWatch?.willWrite(file)
     archive.files[history, default: []].append(file)
     member.archiver.snapshotEnded(file, of: history)
   }

@@ -103,6 +103,7 @@ extension SimulatedWorld {
     let deadline = now.advanced(by: options.settleTime + .seconds(15 * steps))
     while let reason = whatIsUnsettled {
       guard now < deadline else { throw Violation("the members don't settle: \(reason)", now) }
+      finalizeUpgrade()
       try advance(until: now.advanced(byNanoseconds: 200_000_000))
     }
   }
@@ -194,7 +195,7 @@ extension SimulatedWorld {
           try WatchChecker.check(stream, against: timeline, previousKnownAfter: watcher.compacted)
         }
       }
-    } catch where error.isUndecided {
+    } catch  where error.isUndecided {
       report.undecided += 1
     } catch {
       throw Violation("\(error)", now)

@@ -43,6 +43,8 @@ extension SimulatedWorld {
     if members[position].isDamaged || recovered.logEntries == 0 {
       members[position].oldestUsable = newestSnapshot(of: position) ?? ""
     }
+    // A repair's file may outlive the repair. The damage is then over, and a torn write is only that.
+    let tornWriteTimeout: Duration? = tornWriteTimeout(of: position, hasTornTail: recovered.hasTornTail)
     members[position].isDamaged = recovered.isRepairing || members[position].isDamaged && recovered.hasDoubtfulTail
     members[position].hasLostPower = false
     if recovered.droppedTail != nil { report.doubtfulTails += 1 }
@@ -55,6 +57,7 @@ extension SimulatedWorld {
     settings.name = "m\(position + 1)"
     settings.levels = .first...members[position].newestLevel
     settings.release = "\(members[position].newestLevel).0"
+    if holdsUpgrades { settings.upgradeHold = .seconds(3_600) }
     settings.snapshotCount = swarm.bounds.snapshotCount
     settings.snapshotChunkBytes = swarm.bounds.snapshotChunkBytes
     settings.raftLimits = swarm.bounds.raft
@@ -65,7 +68,7 @@ extension SimulatedWorld {
     // The other seeds with an archive release their logs early, and so get gaps.
     settings.keepsLogForArchive = archive != nil && (options.archives == true || report.seed % 5 == 0)
     settings.scrubInterval = .seconds(2 * options.sparseness)
-    settings.tornWriteTimeout = tornWriteTimeout(of: position, hasTornTail: recovered.hasTornTail)
+    settings.tornWriteTimeout = tornWriteTimeout
     let core = ReplicaCore(
       identity: identity, settings: settings, recovered: recovered,
       now: members[position].clock.reading(at: now),
@@ -103,7 +106,8 @@ extension SimulatedWorld {
     running.core.advance(to: reading)
     // Each member is short of CPU time in one of three seconds, so its wait begins and ends under queued commands.
     let isSaturated: Bool = (reading.nanoseconds / 1_000_000_000 + UInt64(position)).isMultiple(of: 3)
-    running.core.batchWait = BatchWait(nanoseconds: isSaturated ? 6_000_000 : 0)
+    running.core.batchWait =
+      isSaturated ? BatchWait(nanoseconds: ReplicaSettings.defaultGroupCommitInterval.wholeNanoseconds) : .zero
     for input in running.waiting { input(&running.core) }
     running.waiting.removeAll(keepingCapacity: true)
     input(&running.core)
@@ -163,6 +167,7 @@ extension SimulatedWorld {
     try checkCommit(status, after: running.status)
     try checkQuota(status, of: position, running)
     try checkMemoryLimit(status, of: position)
+    try checkHold(status)
     try checkCatchUp(status, of: position, running)
     running.view = view
     running.status = status

@@ -157,6 +157,9 @@ public struct SimulatedWorld {
   let mixesReleases: Bool
   /// Draws the releases alone, so that no other draw depends on them.
   var releases: RandomSource
+  /// The level at which an upgrade is held, and whether the hold has ended.
+  var heldLevel: FeatureLevel?
+  var isFinalized: Bool = false
   var now = Instant(nanoseconds: 1_000_000_000)
   var schedule = Schedule<Event>()
   var members: [Member]

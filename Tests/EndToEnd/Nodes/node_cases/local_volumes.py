@@ -42,4 +42,16 @@ class LocalVolumes(NodeCase):
         self.delete_pod("reader")
         wait_until("the volume is gone", lambda: not self.api.find("PersistentVolume", name))
         folder = volume["spec"]["local"]["path"].removesuffix(name)
-        wait_until("its files are gone", lambda: not self.node().sh(f"ls -A {folder}"))
+        wait_until("its files are in the trash", lambda: not self.node().sh(f"ls {folder}"))
+        self.assertEqual(self.node().sh(f"cat {folder}.trash/*-{name}/file"), "kept\n")
+
+        # A PersistentVolume that comes back gets its directory back. Without a trash, it then goes for good.
+        reference = {"namespace": self.namespace, "name": "third"}
+        again = manifest("PersistentVolume", name, spec=volume["spec"] | {"claimRef": reference, "persistentVolumeReclaimPolicy": "Delete"})
+        again["metadata"] |= {"labels": volume["metadata"]["labels"],
+                              "annotations": volume["metadata"]["annotations"] | {"martlet.io/trash-retention": "0"}}
+        self.api.apply(again)
+        self.assertEqual(self.run_on(self.claim("third", volumeName=name), "last", "cat /data/file"), "kept\n")
+        self.api.remove("PersistentVolumeClaim", "third", self.namespace)
+        self.delete_pod("last")
+        wait_until("its files are gone", lambda: not self.node().sh(f"find {folder} -name file"))

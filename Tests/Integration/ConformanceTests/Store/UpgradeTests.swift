@@ -48,6 +48,51 @@ extension StoreConformance {
       #expect(Set(hashes).count == 1, "\(hashes)")
     }
 
+    @Test("An upgrade can be undone until it is finalized, or its hold ends", arguments: [true, false])
+    func held(isFinalized: Bool) throws {
+      let older = Self.knowing("1-\(Self.newest - 1)")
+      let cluster = try StoreCluster(members: 3, environment: older, program: fixture)
+      let ctl = Etcdctl(endpoints: cluster.endpoints)
+      func upgrade(_ verb: String) throws -> String {
+        let outcome = try Peers.martlet!.run(["util", "upgrade", verb, "--data-dir", cluster.dataDirectory(of: 1)])
+        return outcome.output + outcome.errors
+      }
+      func restart(_ index: Int, _ environment: [String: String]) throws {
+        #expect(cluster.stop(index) == 0)
+        try cluster.start(index, environment: environment, program: fixture)
+        try cluster.waitUntilHealthy()
+      }
+      let newer = Self.knowing("1-\(Self.newest)")
+      for index in 0..<3 { try restart(index, newer) }
+      #expect(try waitUntil(seconds: 20) { try upgrade("status").contains(" until ") })
+      try ctl(["put", "during", "1"])
+      try restart(2, older)
+      #expect(try waitUntil(seconds: 20) { try upgrade("status").contains("some members run an older release") })
+      #expect(try upgrade("finalize").contains("cannot finalize"))
+      #expect(try Etcdctl(endpoints: cluster.members[2].endpoint)(["get", "during"]) == "during\n1\n")
+      if isFinalized {
+        try restart(2, newer)
+        #expect(try waitUntil(seconds: 20) { try upgrade("finalize").contains("The upgrade is final") })
+      } else {
+        for index in 0..<3 { try restart(index, newer.merging(["ETCD_UPGRADE_HOLD": "2s"]) { $1 }) }
+      }
+      try raised(cluster, at: 2)
+    }
+
+    @Test("The packages' check refuses a restart only while the quorum needs the member")
+    func restartCheck() throws {
+      let cluster = try StoreCluster(members: 3)
+      func check() throws -> Int32 {
+        let pid = try #require(cluster.members[0].process?.processID)
+        return try Peers.martlet!.run(["check-restart", "--pid", "\(pid)", "--wait", "0"]).status
+      }
+      #expect(try check() == 0)
+      _ = cluster.stop(1)
+      #expect(try check() == 1)
+      _ = cluster.stop(2)
+      #expect(try check() == 0)
+    }
+
     @Test(
       "A member of a release that the cluster has left behind stops, and says which one it takes")
     func tooOld() throws {
@@ -89,8 +134,8 @@ extension StoreConformance {
       let cluster = try StoreCluster(members: 3, flags: ["--snapshot-count", "200"], program: older)
       let load = try Load(on: cluster)
       try load.goOn(seconds: 2)
-      // Forward, back, and forward again: until the last one is new, each may go back.
-      let steps = [(0, newer), (1, newer), (0, older), (2, newer), (0, newer)]
+      // Until the upgrade is final, each member may go back, also after the last one was new.
+      let steps = [(0, newer), (1, newer), (0, older), (2, newer), (0, newer), (1, older), (1, newer)]
       for (index, program) in steps {
         #expect(cluster.stop(index) == 0)
         // Away for longer than the log is kept: it comes back by a snapshot of a member of another build.
@@ -99,6 +144,8 @@ extension StoreConformance {
         try cluster.waitUntilHealthy()
         try load.goOn(seconds: 2)
       }
+      let finalize = ["util", "upgrade", "finalize", "--data-dir", cluster.dataDirectory(of: 0)]
+      #expect(try waitUntil(seconds: 20) { try newer.run(finalize).status == 0 })
       try raised(cluster)
       try load.goOn(seconds: 2)
       try load.stopAndVerify()

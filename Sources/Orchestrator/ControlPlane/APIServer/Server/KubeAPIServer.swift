@@ -111,6 +111,8 @@ public final class KubeAPIServer: Sendable {
     public var addMetrics: @Sendable (inout PrometheusText) -> Void = { _ in }
     /// The state of the machine's scheduled backups, as `Verdict` takes it.
     public var backups: @Sendable () -> Value = { .null }
+    /// How far the store can go back to earlier releases; null if that is unknown.
+    public var upgrade: @Sendable () -> Value = { .null }
 
     /// What the audit log records, and where.
     public struct Audit: Sendable {
@@ -248,7 +250,7 @@ public final class KubeAPIServer: Sendable {
       aggregation: aggregation,
       pages: PageEndpoints(
         sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes,
-        backups: configuration.backups),
+        backups: configuration.backups, upgrade: configuration.upgrade),
       clusterVersion: VersionEndpoint(
         keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
         own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]))

@@ -13,6 +13,7 @@ extension PageEndpoints {
     if await refusal(of: RequestInfo(path: "/metrics", verb: "get"), by: user) == nil {
       verdict.add(store: await store.members()["members"].elements)
       verdict.add(backups: backups())
+      verdict.note("upgrade", upgrade())
     } else {
       verdict.skip("store")
       verdict.skip("backups")
@@ -21,6 +22,7 @@ extension PageEndpoints {
       verdict.skip("nodes")
     } else {
       verdict.add(nodes: await census.nodeStates())
+      verdict.note("trash", await census.trash())
     }
     var resources: [String] = []
     for name in Workload.resources {

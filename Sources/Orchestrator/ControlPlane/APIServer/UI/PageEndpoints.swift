@@ -50,13 +50,14 @@ struct PageEndpoints: Sendable {
   let census: ClusterCensus
   /// The state of this machine's backups, for the verdict.
   let backups: @Sendable () -> Value
+  let upgrade: @Sendable () -> Value
   private let explainer = PlacementExplainer()
 
   init(
     sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector,
-    backups: @escaping @Sendable () -> Value
+    backups: @escaping @Sendable () -> Value, upgrade: @escaping @Sendable () -> Value
   ) {
-    (self.nodes, self.backups) = (nodes, backups)
+    (self.nodes, self.backups, self.upgrade) = (nodes, backups, upgrade)
     self.sessions = sessions
     self.authorizer = authorizer
     self.store = store

@@ -1,6 +1,7 @@
 import HostEnvironment
 import KubeAPI
 import KubeClient
+import LocalVolumeRules
 import Primitives
 
 /// Binds claims and volumes to each other, and keeps both while they are used.
@@ -24,7 +25,7 @@ struct VolumeController: Sendable {
   /// An index of claims by the volume that they name.
   private static let byVolume: String = "volume"
 
-  init(_ context: ControllerContext) {
+  init(_ context: ControllerContext, archiveRetention: String? = nil) {
     self.context = context
     let claims = WorkQueue<ObjectKey>()
     let volumes = WorkQueue<ObjectKey>()
@@ -32,7 +33,7 @@ struct VolumeController: Sendable {
       try await Self.reconcile(claim: $0, context)
     }
     self.volumes = Reconciler(name: "persistentvolume", queue: volumes, workers: 2, log: context.log) {
-      try await Self.reconcile(volume: $0, context, queue: volumes)
+      try await Self.reconcile(volume: $0, context, queue: volumes, archiveRetention: archiveRetention)
     }
     @Sendable func addWaiting(of className: String) {
       for claim in context.informer(.volumeClaims).list(index: ControllerContext.byClass, className) {
@@ -218,7 +219,7 @@ struct VolumeController: Sendable {
   // MARK: Volumes
 
   private static func reconcile(
-    volume key: ObjectKey, _ context: ControllerContext, queue: WorkQueue<ObjectKey>
+    volume key: ObjectKey, _ context: ControllerContext, queue: WorkQueue<ObjectKey>, archiveRetention: String?
   ) async throws {
     guard let volume = context.informer(.volumes).get(key).map(VolumeView.init) else { return }
     if try await context.restore(protection: VolumeView.protection, of: volume, .volumes) { return }
@@ -233,6 +234,13 @@ struct VolumeController: Sendable {
     }
     if let freed: VolumeView = VolumePlan.unbound(volume, from: claim) {
       try await context.client.update(.volumes, freed.object)
+    } else if phase == .released, volume.object["status"]["phase"] != "Released", volume.isLocalDirectory,
+      volume.annotations[TrashRetention.archiveKey].string != archiveRetention
+    {
+      // Workers don't know the archive's flags, and act as soon as the phase changes.
+      var updated: Value = volume.object
+      updated["metadata"]["annotations"][TrashRetention.archiveKey] = Value(archiveRetention)
+      try await context.client.update(.volumes, updated)
     } else if volume.object["status"]["phase"].string != phase.rawValue {
       var updated = volume.object
       updated["status"]["phase"] = Value(phase.rawValue)

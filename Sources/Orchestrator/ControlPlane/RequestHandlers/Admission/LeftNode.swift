@@ -6,9 +6,9 @@ import Primitives
 /// What the cluster remembers of a node that deleted its own Node.
 ///
 /// Kubernetes refuses that deletion, because the node could register again without its taints. But `martlet leave` on a
-/// worker has only the node's credentials. So the server first saves the fields that a node may not change in a
-/// ConfigMap, and imposes them when the node registers again. The record lasts until somebody else deletes it, or
-/// deletes the new Node.
+/// worker has only the node's credentials. So the server first saves the labels, and the fields that a node may not
+/// change, in a ConfigMap, and imposes them when the node registers again. The record lasts until somebody else deletes
+/// it, or deletes the new Node.
 struct LeftNode: Sendable {
   private static let namespace: String = "kube-system"
   /// The control plane derives these taints from what the node itself reports.
@@ -22,8 +22,7 @@ struct LeftNode: Sendable {
   private var kept: Value = [:]
 
   init(_ node: Value) {
-    let labels: Value = node["metadata"]["labels"]
-    for key in NodeLabels.forbidden(among: labels.members.map(\.key)) { kept["metadata"]["labels"][key] = labels[key] }
+    kept["metadata"]["labels"] = node["metadata"]["labels"]
     for taint in NodeView(node).taints where !Self.derivedTaints.contains(taint["key"].string ?? "") {
       kept["spec"]["taints"].append(taint)
     }
@@ -32,7 +31,12 @@ struct LeftNode: Sendable {
 
   /// Puts the remembered fields into a new Node, except for the pod CIDRs, which another node may have by now.
   func restore(into node: inout Value) {
-    for label in kept["metadata"]["labels"].members { node["metadata"]["labels"][label.key] = label.value }
+    let labels: Value = kept["metadata"]["labels"]
+    let protected: [String] = NodeLabels.forbidden(among: labels.members.map(\.key))
+    // The node may give the other labels new values, as at any start.
+    for label in labels.members where protected.contains(label.key) || !node["metadata"]["labels"].has(label.key) {
+      node["metadata"]["labels"][label.key] = label.value
+    }
     let taints: [Value] = NodeView(kept).taints
     let added: [Value] = NodeView(node).taints.filter { taint in
       !taints.contains { $0["key"] == taint["key"] && $0["effect"] == taint["effect"] }

@@ -59,6 +59,8 @@ package final class AdmissionChain: Sendable {
         try await nodeRestriction.admitReturn(of: &state.object, from: state.old, by: node, in: write.resource)
       case .managedFields:
         await Self.updateManagedFields(write, &state)
+      case .formerManagers:
+        try FormerManagers.restore(in: &state.object)
       case .mutatingPlugins where !write.isCreate:
         plugins.mutateUpdate(&state.object, from: state.old, of: write.resource, subresource: write.subresource)
       case .mutatingPlugins:

@@ -17,6 +17,8 @@ enum WriteStep: CaseIterable {
   case nodeRestriction
   /// Records the client as the manager of the fields that it changed. Fields that later steps add have no manager.
   case managedFields
+  /// Gives an undeleted object its field managers back.
+  case formerManagers
   /// ServiceAccount, DefaultTolerationSeconds, Priority, RuntimeClass and the others of `Admission.mutate`.
   case mutatingPlugins
   case mutatingWebhooks
@@ -70,7 +72,7 @@ enum WriteStep: CaseIterable {
     case .noOpDetection: !write.isCreate
     case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
     case .managedFields: write.fields != nil
-    case .timeZoneValidation, .priority: write.subresource.isEmpty
+    case .timeZoneValidation, .priority, .formerManagers: write.subresource.isEmpty
     case .limitRanger: write.subresource.isEmpty || write.subresource == "resize"
     }
   }

@@ -85,6 +85,7 @@ extension Agent {
           lastReport = .now
           lastStatus = comparable
         }
+        try await localVolumes.trash.correct(NodeView(known))
         hasWarned = false
         isKnownToBeDeleted = false
       } catch let error as StatusError where error.code == 404 {

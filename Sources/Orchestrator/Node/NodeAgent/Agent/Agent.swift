@@ -116,7 +116,7 @@ public final class Agent: Sendable {
   let logger: Logger
   let environment: PodWorker.Environment
   let events: EventRecorder
-  private let localVolumes: LocalVolumes
+  let localVolumes: LocalVolumes
   package let volumeManager: VolumeManager
   /// The API's pods of this node.
   let pods: Informer
@@ -177,8 +177,8 @@ public final class Agent: Sendable {
       client: client, component: "kubelet", host: settings.nodeName, log: logger)
     events = recorder
     localVolumes = LocalVolumes(
-      nodeName: settings.nodeName, directory: settings.directory + "/volumes", client: client,
-      events: recorder, log: logger)
+      nodeName: settings.nodeName, directory: settings.directory + "/volumes",
+      policy: settings.facts == nil ? settings.eviction : nil, client: client, events: recorder, log: logger)
     let pods = Informer(
       .pods, client: client, fieldSelector: FieldSelector.text("spec.nodeName", is: settings.nodeName), log: logger)
     pods.addIndex(Self.byUID) { [PodView($0).uid] }

@@ -117,9 +117,10 @@ struct EvictionManager: Sendable {
     }
   }
 
-  private enum Remedy { case downloads, images, rotatedLogs, endedContainers }
+  private enum Remedy { case downloads, images, rotatedLogs, endedContainers, trash }
 
-  /// While disk space is low, removes files that no pod needs, starting with those that can be downloaded again.
+  /// While disk space is low, removes files that no pod needs: the trash, which should have made room long before, and
+  /// then those that can be downloaded again.
   ///
   /// - Parameter hasRemoved: whether files were removed just before.
   /// - Returns: the measurements taken afterwards.
@@ -127,7 +128,7 @@ struct EvictionManager: Sendable {
     var hasRemoved: Bool = hasRemoved
     var measurements = await measure()
     // Images are tried twice, because the image index can't be written while the disk has no free block.
-    for remedy in [Remedy.downloads, .images, .rotatedLogs, .endedContainers, .images] {
+    for remedy in [Remedy.trash, .downloads, .images, .rotatedLogs, .endedContainers, .images] {
       let all = tracker.shortages(measurements).filter { $0.signal.pressure == .disk }
       if all.isEmpty { break }
       let isOneDisk = await hasOneDisk()
@@ -155,6 +156,11 @@ struct EvictionManager: Sendable {
     let (count, what): (Int, String)
     do {
       switch remedy {
+      case .trash:
+        var erased: Int = 0
+        while case let more = try await agent.localVolumes.trash.makeRoom(), more > 0 { erased += more }
+        try await agent.localVolumes.trash.eraseDiscarded()
+        (count, what) = (erased, "deleted volumes")
       case .downloads: (count, what) = (try await runtime.removeDownloads() ? 1 : 0, "or more unfinished downloads")
       case .images:
         // How many inodes an image has isn't known.

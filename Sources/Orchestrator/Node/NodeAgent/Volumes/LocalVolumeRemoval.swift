@@ -1,13 +1,13 @@
 import Glibc
 import KubeAPI
 import Linux
+import LocalVolumeRules
 import Primitives
 
-/// Removes the directories of released local volumes.
+/// Moves the directories of released local volumes into the `VolumeTrash`.
 ///
 /// The node's watch may be hours behind, and an operator may have rescued the volume since. So the PersistentVolume is
-/// deleted first, with a precondition on the resource version that was checked. Then the directory is renamed, so that
-/// the next agent can finish an interrupted removal.
+/// deleted first, with a precondition on the resource version that was checked.
 ///
 /// A missing PersistentVolume proves nothing, because it may have been set to `Retain` before it was deleted. Its
 /// directory is kept, even if the node's own deletion succeeded and only the response was lost.
@@ -16,13 +16,17 @@ struct LocalVolumeRemoval: Sendable {
   let directory: String
   /// Reads the claim that a `claimRef` names from the API server.
   let fetchClaim: @Sendable (_ reference: Value) async throws -> Value
+  /// Reads a StorageClass from the API server.
+  let fetchClass: @Sendable (_ name: String) async throws -> Value
   /// Deletes a PersistentVolume, with these preconditions.
   let delete: @Sendable (_ name: String, _ uid: String, _ resourceVersion: String) async throws -> Void
 
-  /// No volume's name begins with a dot.
-  private static let trashPrefix: String = ".deleted-"
-
   private func path(of volume: VolumeView) -> String { "\(directory)/\(volume.name)" }
+
+  /// Whether this version of a volume needs its directory.
+  func isWanted(_ volume: VolumeView) -> Bool {
+    volume.object["spec"]["local"]["path"].string == path(of: volume) && !isDue(volume)
+  }
 
   /// Whether this version of a volume asks for its removal.
   private func isDue(_ volume: VolumeView) -> Bool {
@@ -35,21 +39,40 @@ struct LocalVolumeRemoval: Sendable {
       && spec["local"]["path"].string == path(of: volume) && !volume.name.contains("/")
   }
 
-  /// Deletes a volume if that is due, and leaves its files to `emptyTrash`. Returns whether it did.
+  /// Deletes a volume if that is due, and moves its directory into the trash, or discards it if its class has no trash.
+  /// Returns whether it did.
   func discard(_ volume: VolumeView) async throws -> Bool {
     guard isDue(volume), try await !hasNewClaim(volume) else { return false }
-    let (path, trash) = (path(of: volume), "\(directory)/\(Self.trashPrefix)\(volume.uid)")
+    let (path, trash) = (path(of: volume), VolumeTrash(in: directory))
+    let retention: Int64 = TrashRetention.of(volume, in: try await storageClass(of: volume)).components.seconds
     if MountTable.isMountPoint(path) { throw SystemError("remove", path, number: EBUSY) }
     do {
       try await delete(volume.name, volume.uid, volume.resourceVersion)
     } catch let error as StatusError where error.isObjectOutdated {
       return false
     }
+    let now: Int64 = Timestamp.wallClock().secondsSinceEpoch
+    let claim: String = "\(volume.claim["namespace"].string ?? "")/\(volume.claim["name"].string ?? "")"
     return try await Disk.onThread {
       guard Disk.kind(path) != nil else { return false }
-      // A full disk may have no room for the new name.
-      if rename(path, trash) == 0 { try Disk.syncName(of: trash) } else { try Disk.removeTree(path) }
+      do throws(SystemError) {
+        if retention > 0 {
+          try trash.add(.init(volume: volume.name, deleted: now, expires: now + retention), of: claim)
+        }
+      } catch  where Disk.isFull(error.number) {
+        // The trash would have to erase the volume at once anyway.
+      }
+      try trash.discard(path, as: volume.uid)
       return true
+    }
+  }
+
+  private func storageClass(of volume: VolumeView) async throws -> StorageClassView? {
+    if volume.className.isEmpty { return nil }
+    do { return StorageClassView(try await fetchClass(volume.className)) } catch let error as StatusError
+      where error.code == 404
+    {
+      return nil
     }
   }
 
@@ -61,16 +84,6 @@ struct LocalVolumeRemoval: Sendable {
       return claim.isNamed(by: volume.claim) && ["", volume.name].contains(claim.volumeName)
     } catch let error as StatusError where error.code == 404 {
       return false
-    }
-  }
-
-  func emptyTrash() async throws {
-    try await Disk.onThread {
-      // A directory that can't be removed must not block the removal of the others.
-      let results = Disk.names(in: directory).filter { $0.hasPrefix(Self.trashPrefix) }.map { name in
-        Result { try Disk.removeTree("\(directory)/\(name)") }
-      }
-      for result in results { try result.get() }
     }
   }
 }

@@ -2,14 +2,15 @@ import Glibc
 import KubeAPI
 import KubeClient
 import Linux
+import LocalVolumeRules
 import Logging
 import Primitives
 
 /// The node's own storage: directories that outlive pods.
 ///
 /// A claim of a class with the provisioner `martlet.io/local` gets a directory on the node that the scheduler has
-/// chosen for its first pod, and pods that use the claim go to that node from then on. When the claim is gone, so is the
-/// directory, unless the class says `Retain`. See ``LocalVolumeRemoval``.
+/// chosen for its first pod, and pods that use the claim go to that node from then on. When the claim is gone, the
+/// directory goes into the trash, unless the class says `Retain`. See ``LocalVolumeRemoval``.
 public final class LocalVolumes: Sendable {
   private let nodeName: String
   private let directory: String
@@ -19,12 +20,17 @@ public final class LocalVolumes: Sendable {
   private let claims: Informer
   private let volumes: Informer
   private let removal: LocalVolumeRemoval
+  let trash: TrashKeeper
 
-  private static let hostKey = "kubernetes.io/hostname"
+  static let hostKey = "kubernetes.io/hostname"
   static let provisionedKey: String = "pv.kubernetes.io/provisioned-by"
 
-  /// - Parameter directory: holds a directory for each volume.
-  init(nodeName: String, directory: String, client: APIClient, events: EventRecorder, log: Logger) {
+  /// - Parameters:
+  ///   - directory: holds a directory for each volume.
+  ///   - policy: the thresholds that the trash stays clear of; nil if the disk isn't measured.
+  init(
+    nodeName: String, directory: String, policy: EvictionPolicy?, client: APIClient, events: EventRecorder, log: Logger
+  ) {
     self.nodeName = nodeName
     self.directory = directory
     self.client = client
@@ -38,8 +44,15 @@ public final class LocalVolumes: Sendable {
       fetchClaim: {
         try await client.get(.volumeClaims, namespace: $0["namespace"].string, name: $0["name"].string ?? "")
       },
+      fetchClass: { try await client.get(.storageClasses, name: $0) },
       delete: { try await client.delete(.volumes, name: $0, uid: $1, resourceVersion: $2) })
+    trash = TrashKeeper(
+      VolumeTrash(in: directory), nodeName: nodeName, policy: policy, volumes: volumes, client: client, events: events,
+      log: log
+    ) { [removal] in removal.isWanted(VolumeView($0)) }
   }
+
+  private enum Chore { case trash, inventory }
 
   /// Runs until the task is cancelled.
   func run() async {
@@ -48,25 +61,29 @@ public final class LocalVolumes: Sendable {
       await client.waitUntilAllowed(toList: .volumes, without: without, log: log)
     else { return }
     let wanted = WorkQueue<ObjectKey>()
-    let released = WorkQueue<ObjectKey>()
+    let (changed, chores) = (WorkQueue<ObjectKey>(), WorkQueue<Chore>())
     claims.addHandler { [nodeName] change in
       let claim = VolumeClaimView(change.object)
       if claim.selectedNode == nodeName, claim.volumeName.isEmpty { wanted.add(ObjectKey(claim.object)) }
     }
     volumes.addHandler { change in
-      let volume = change.object
-      if volume["status"]["phase"] == "Released" { released.add(ObjectKey(volume)) }
+      if case .deleted = change, change.object["status"]["phase"] != "Released" { return }
+      changed.add(ObjectKey(change.object))
+      if case .added = change { chores.add(.inventory) }
     }
     let maker = Reconciler(name: "local-volumes", queue: wanted, workers: 1, log: log) { [self] in
       try await provide($0)
     }
     // Apart from the remover: a large directory takes minutes.
-    let sweeper = Reconciler<String>(name: "deleted-local-volumes", workers: 1, log: log) { [removal] _ in
-      try await removal.emptyTrash()
+    let sweeper = Reconciler(name: "deleted-local-volumes", queue: chores, workers: 2, log: log) { [trash] chore in
+      guard chore == .trash else { return try await trash.takeInventory() }
+      defer { chores.add(.inventory) }
+      if try await trash.tend() { chores.add(.trash, after: TrashKeeper.Limits.interval) }
     }
-    sweeper.queue.add(directory)
-    let remover = Reconciler(name: "released-local-volumes", queue: released, workers: 1, log: log) { [self] in
-      if try await remove($0) { sweeper.queue.add(directory) }
+    chores.add(.trash)
+    let remover = Reconciler(name: "released-local-volumes", queue: changed, workers: 1, log: log) { [self] in
+      guard try await removeOrRestore($0) else { return }
+      for chore in [Chore.inventory, .trash] { chores.add(chore) }
     }
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await self.claims.run() }
@@ -140,6 +157,7 @@ public final class LocalVolumes: Sendable {
   }
 
   static func problem(with kind: StorageClassView) -> String? {
+    if let problem = TrashRetention.problem(with: kind) { return problem }
     if let parameter = kind.object["parameters"].members.first {
       return "local volumes have no parameters: \"\(parameter.key)\" is not supported"
     }
@@ -170,6 +188,12 @@ public final class LocalVolumes: Sendable {
         "nodeAffinity": affinity(to: node),
       ],
     ]
+    // A pod's own claim is scratch space, which would only push other volumes out of the trash. The class's refusal of
+    // a trash must outlast the class.
+    if claim.controller?.kind == "Pod" || kind.annotations[TrashRetention.key].string.flatMap(GoDuration.parse) == .zero
+    {
+      volume["metadata"]["annotations"][TrashRetention.key] = "0"
+    }
     if let options = kind.object.find("mountOptions") { volume["spec"]["mountOptions"] = options }
     return volume
   }
@@ -216,8 +240,8 @@ public final class LocalVolumes: Sendable {
 
   // MARK: Removing
 
-  /// Returns whether there are new files in the trash.
-  private func remove(_ key: ObjectKey) async throws -> Bool {
+  /// Returns whether the trash has changed.
+  private func removeOrRestore(_ key: ObjectKey) async throws -> Bool {
     guard let volume = volumes.get(key).map(VolumeView.init) else {
       if Disk.exists(path(of: key.name)) {
         log.warning(
@@ -226,7 +250,7 @@ public final class LocalVolumes: Sendable {
       }
       return false
     }
-    guard try await removal.discard(volume) else { return false }
+    guard try await removal.discard(volume) else { return try await trash.restore(volume.object) }
     log.info("removed volume {volume}, whose claim is gone", metadata: ["volume": "\(key.name)"])
     return true
   }

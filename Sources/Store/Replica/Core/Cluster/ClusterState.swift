@@ -55,6 +55,15 @@ struct ClusterState: Sendable, Equatable {
     members.map { levels(of: $0.id)?.upperBound ?? .first }.min()
   }
 
+  /// Whether a member announces another release or other levels than it has announced before.
+  func isChangeOfRelease(_ command: ClusterCommand) -> Bool {
+    switch command {
+    case .tellRelease(let told): releases.contains { $0.member == told.member && $0 != told }
+    case .announceLevels(let id, let announced): (levels(of: id) ?? announced) != announced
+    default: false
+    }
+  }
+
   /// Takes over the level.
   mutating func adopt(_ level: FeatureLevel) { self.level = level }
 

@@ -52,7 +52,8 @@ struct ReconfigurationCheck {
   /// Why a change makes no sense in this cluster; nil if it does.
   func refusal(of command: ClusterCommand) -> ReplicaError? {
     switch command {
-    case .publish, .setAlarm, .announceLevels, .tellRelease, .setLevel, .setHistory: return nil
+    case .publish, .setAlarm, .announceLevels, .tellRelease, .setHistory: return nil
+    case .setLevel(let level): return level <= cluster.commonLevel ?? .first ? nil : .unhealthy
     case .addMember(let new):
       if cluster.removed.contains(new.id) || cluster.member(new.id) != nil { return .memberExists }
       if isTaken(new.peerURLs, by: new.id) { return .peerURLExists }

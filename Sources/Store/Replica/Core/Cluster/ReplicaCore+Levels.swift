@@ -24,13 +24,29 @@ extension ReplicaCore {
     if let command { _ = raft.forward([command.encode()], context: 0) }
   }
 
-  /// Raises the cluster's feature level to the highest one that all members support.
+  /// The highest feature level that all members support, if that is above the cluster's.
+  public var pendingLevel: FeatureLevel? {
+    cluster.commonLevel.flatMap { $0 > cluster.level && settings.levels.contains($0) ? $0 : nil }
+  }
+
   private mutating func raiseLevel() {
     guard role == .leader, leadsWithAppliedTerm, lastChange <= raft.applied,
-      let common = cluster.commonLevel, common > cluster.level, settings.levels.contains(common)
+      settings.upgradeHold == .zero || cluster.level == .first, let level = pendingLevel
     else { return }
-    if case .accepted(let index, _) = raft.propose([ClusterCommand.setLevel(common).encode()]) {
+    if case .accepted(let index, _) = raft.propose([ClusterCommand.setLevel(level).encode()]) {
       lastChange = index
+    }
+  }
+
+  /// Asks the leader to raise the cluster to `pendingLevel`. Nobody answers: the status shows the new level.
+  public mutating func finalizeUpgrade() {
+    guard let leader, let level = pendingLevel else { return }
+    // The leader checks the level again, since a member may have gone back meanwhile.
+    let command: [UInt8] = ClusterCommand.setLevel(level).encode()
+    if role == .leader {
+      receiveClusterRequest(id: 0, command: command, from: leader)
+    } else {
+      effects.sends.append((leader, .clusterRequest(id: 0, command: command)))
     }
   }
 

@@ -1,0 +1,174 @@
+import Archive
+import ArgumentParser
+import Backup
+import Diagnostics
+import EtcdTools
+import Linux
+import Machines
+import PastObjects
+import Primitives
+import StoreMember
+import Supervisor
+
+extension ClusterSnapshotCommand {
+  /// The flags that name what `restore` and `verify` read.
+  struct Origin: ParsableArguments {
+    @Argument(help: "The snapshot: a path, or a name in the snapshot directory; with --s3, a name in the bucket.")
+    var file: String?
+
+    @OptionGroup(title: "From the archive of changes, in place of a file") var point: RestorePointFlags
+    @OptionGroup var scratch: ScratchFlags
+    @OptionGroup var place: SnapshotPlace
+
+    /// Calls `body` with the backup, and with its replay and its archive if it isn't a file.
+    func withBackup(
+      at target: ArchiveTarget?, isRestore: Bool, in scratch: Scratch,
+      _ body: (ClusterBackup, (replayed: ReplayedArchive, source: ArchiveSource)?) async throws -> Void
+    ) async throws {
+      guard let target else {
+        return try await place.bucketFlags().withPlainFile(place.snapshot(named: file ?? ""), in: scratch) {
+          try await body(ClusterBackup(file: NodeFiles.absolute($0), scratch: scratch), nil)
+        }
+      }
+      let source: ArchiveSource = try await place.archive()
+      let replayed: ReplayedArchive = try await point.replay(
+        source, to: target, own: place.ownHistory, isRestore: isRestore, in: scratch)
+      try await body(ClusterBackup(replayed), (replayed, source))
+    }
+  }
+
+  struct Verify: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "verify", abstract: "Do what a restore on a fresh machine would, and change nothing.",
+      discussion: """
+        Without a file or a moment, this replays the archive to its newest state. The cluster may run; it does this by \
+        itself once a day, and after a change of keys.
+
+          martlet snapshot verify --s3
+        """)
+
+    @OptionGroup var origin: Origin
+
+    @Option(name: [.short, .long], help: "Output format.")
+    var output: StatusCommand.Output = .text
+
+    func run() async throws {
+      let target: ArchiveTarget? = try origin.point.target(file: origin.file, fallback: .latest)
+      try await origin.scratch.withScratch(near: origin.place.dataDirectory) { scratch in
+        try await origin.withBackup(at: target, isRestore: false, in: scratch) { backup, archive in
+          try backup.checkKeys(beside: nil)
+          let outline: ClusterOutline = try ClusterPast(dataDirectory: nil, keyFile: nil, scratch: scratch)
+            .read(backup) { try ClusterOutline($0, time: backup.time) }
+          let preview: RestorePreview = RestorePreview(restoring: outline, over: nil)
+          try VerificationReport(
+            history: archive?.replayed.history, revision: outline.revision, time: backup.time?.archiveTimeText,
+            keys: outline.keyCount, warnings: backup.warnings + preview.faults
+          ).print(asJSON: output == .json, after: [archive?.replayed.summary].compactMap(\.self) + preview.summary)
+        }
+      }
+    }
+  }
+
+  struct Restore: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "restore",
+      abstract: "Restore a cluster from a snapshot or to a point in time, with this machine as its first member.",
+      discussion: """
+        Try it with --dry-run, and then stop all machines of the old cluster. The backup is verified before anything \
+        changes, and existing data is moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and \
+        the other machines rejoin it. A store-only snapshot from 'etcdctl snapshot save' works if the data directory \
+        still has the cluster's keys.
+        """)
+
+    @OptionGroup var origin: Origin
+
+    @Flag(help: "Say what would come back and go, and change nothing. The cluster may run.")
+    var dryRun: Bool = false
+
+    @Option(help: "Client ports of the store's members; must match --store-ports of 'martlet up'.")
+    var storePorts: String = "2379,22379,32379"
+
+    @Option(
+      help:
+        "Amount to increase the revision by, so that clients relist (default: a multiple of 1000000000 that suffices).")
+    var bumpRevision: Int64?
+
+    private var directory: String { origin.place.dataDirectory }
+
+    func run() async throws {
+      guard bumpRevision ?? 0 >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
+      var restore: ClusterRestore = ClusterRestore(directory: directory, storePorts: try ports(), bump: 0)
+      let target: ArchiveTarget? = try origin.point.target(file: origin.file)
+      // Check before the download, so that the user doesn't wait for it only to get this error.
+      if !dryRun { try restore.checkNothingRuns() }
+      let isRunning: Bool = (try? restore.checkNothingRuns()) == nil
+      try await origin.scratch.withScratch(near: directory, sparesDisk: isRunning) { scratch in
+        try await origin.withBackup(at: target, isRestore: true, in: scratch) { backup, archive in
+          try backup.checkKeys(beside: directory)
+          if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
+          let (revision, replaced): (Int64, Int64) = try await preview(backup, isRunning: isRunning, in: scratch)
+          guard !dryRun else { return printNow("Nothing was changed.") }
+          // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
+          let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]
+          let used: Int64 = RevisionBump.highestRevision(in: sources.flatMap { $0?.catalogs ?? [] })
+          restore.bump = bumpRevision ?? RevisionBump.clearing(max(used, replaced), from: revision)
+          report(try restore.install(backup), of: restore)
+        }
+      }
+    }
+
+    private func ports() throws -> [Int] {
+      let ports: [Int] = try storePorts.split(separator: ",", omittingEmptySubsequences: false).map { text in
+        guard let port = Int(text), (1...65_534).contains(port) else {
+          throw UsageFailure("--store-ports: '\(text)' is not a port from 1 to 65534")
+        }
+        return port
+      }
+      guard Set(ports + ports.map { $0 + 1 }).count == 2 * ports.count else {
+        throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
+      }
+      return ports
+    }
+
+    /// Prints what the restore does.
+    ///
+    /// - Returns: the revisions of the backup and of the store that it replaces.
+    private func preview(_ backup: ClusterBackup, isRunning: Bool, in scratch: Scratch) async throws -> (Int64, Int64) {
+      // Damaged files of the machine must not keep it from being restored.
+      let past: ClusterPast =
+        try (try? ClusterPast(dataDirectory: directory, keyFile: nil, scratch: scratch)).flatMap {
+          $0.isUsable ? $0 : nil
+        }
+        ?? ClusterPast(dataDirectory: nil, keyFile: nil, scratch: scratch)
+      var (present, warnings): (ClusterOutline?, [String]) = (nil, backup.warnings)
+      do { present = try await .present(in: directory, isRunning: isRunning, past: past) } catch {
+        warnings.append("the store that this replaces can't be read, and may be newer: \(error)")
+      }
+      let restored: ClusterOutline = try past.read(backup) { try ClusterOutline($0, time: backup.time) }
+      let preview: RestorePreview = RestorePreview(restoring: restored, over: present)
+      if !preview.replacesAnotherCluster, let old = backup.keys, let own = try? ClusterKeys(dataDirectory: directory),
+        ["ca.crt", "sa.key", "admin.token"].contains(where: { old.files[$0] != own.files[$0] })
+      {
+        warnings.append(
+          "the backup has other keys than this machine, so credentials that were replaced are valid again")
+      }
+      for line in preview.summary { printNow(LogLines.escaped(line)) }
+      if dryRun, let changes = preview.changes { printNow(changes) }
+      for warning in warnings + preview.faults + preview.warnings { printNow(LogLines.escaped("Warning: \(warning).")) }
+      return (restored.revision, present?.revision ?? 0)
+    }
+
+    private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore) {
+      print("Restored \(directory) at revision \(outcome.revision).")
+      if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
+      let service: String = directory == SystemService.dataDirectory ? " --service" : ""
+      let portFlag: String = restore.storePorts == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
+      print(
+        """
+        Start the cluster with its previous flags, then rejoin the other machines:
+
+          martlet up\(service) --data-dir \(directory)\(portFlag)
+        """)
+    }
+  }
+}

@@ -1,0 +1,30 @@
+import ArgumentParser
+import StoreMember
+
+/// `martlet util upgrade`: whether a store can go back to an earlier release.
+struct UpgradeCommand: ParsableCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "upgrade", abstract: "Show how long an upgrade can be undone, or make it final.",
+    discussion: "Run it beside a running member, as the owner of its data directory.",
+    subcommands: [Status.self, Finalize.self], defaultSubcommand: Status.self)
+
+  struct Status: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "status", abstract: "Show to which release the cluster can go back, and until when.")
+
+    @Option(help: "The member's data directory.")
+    var dataDir: String
+
+    func run() throws { print("Upgrade: \(try UpgradeStatus.require(in: dataDir).summary).") }
+  }
+
+  struct Finalize: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+      commandName: "finalize", abstract: "Let the cluster use the new release's formats now. This can't be undone.")
+
+    @Option(help: "The member's data directory.")
+    var dataDir: String
+
+    func run() async throws { print(try await UpgradeStatus.finalize(in: dataDir)) }
+  }
+}
