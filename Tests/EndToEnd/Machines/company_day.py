@@ -12,6 +12,7 @@ from pathlib import Path
 import cases
 import harness
 import logs
+from bad_day import BadDay
 from cluster import Build
 from day import Day
 from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
@@ -28,6 +29,9 @@ def parse_arguments() -> argparse.Namespace:
         prog="Scripts/company-day", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--short", action="store_true", help="CI's form: fewer steps or cases, shorter time-outs")
+    parser.add_argument(
+        "--bad-day", action="store_true", help="other steps: undo an upgrade and a deletion, and restore in place"
+    )
     parser.add_argument(
         "--cases", nargs="*", metavar="WORD",
         help="instead of the day, run the test cases: all, or those with one of these words in their names",
@@ -48,7 +52,8 @@ def parse_arguments() -> argparse.Namespace:
 
 def run_day(arguments: argparse.Namespace) -> bool:
     with harness.Site() as site:
-        day = Day(site, Build(arguments.first), Build(arguments.newer_binary or arguments.first), arguments.short)
+        builds = Build(arguments.first), Build(arguments.newer_binary or arguments.first)
+        day = (BadDay if arguments.bad_day else Day)(site, *builds, arguments.short)
         try:
             day.run()
         except harness.Failure:

@@ -54,7 +54,7 @@ class Day:
         a, b, c = self.install()
         self.deploy()
         self.roll()
-        self.upgrade()
+        self.upgrade("upgrade of every machine", self.newer)
         if self.is_short:
             self.lose_power(a)
             self.power_on(a)
@@ -110,7 +110,7 @@ class Day:
     def check(self) -> None:
         """The cluster and the application are whole, the data is there, and the policies hold."""
         hosts = self.cluster.hosts
-        host = hosts[len(self.steps) % len(hosts)]
+        host = hosts[len(self.steps) % len(self.cluster.control_plane)]
         self.cluster.wait_until_whole()
         self.shop.wait_until_complete(host.api)
         self.shop.wait_for_addresses(host.api, hosts)
@@ -155,17 +155,17 @@ class Day:
             for host in self.cluster.hosts:
                 self.shop.wait_until_served(host)
 
-    def upgrade(self) -> None:
-        with self.planned("upgrade of every machine"):
+    def upgrade(self, name: str, build: Build) -> None:
+        with self.planned(name):
             for host in self.cluster.hosts:
                 old = {part: host.part(part) for part in PARTS}
-                self.newer.install(host.machine)
+                build.install(host.machine)
                 if (status := host.stop(signal.SIGTERM)) != 0:
                     raise Failure(f"`martlet up` on {host} ended with {status}")
                 host.up()
                 for part in PARTS:
                     self._wait_until_replaced(host, part, old[part])
-            self.cluster.build = self.newer
+            self.cluster.build = build
 
     def kill_up(self) -> None:
         with self.planned("kill -9 of up, on each"):
