@@ -286,7 +286,7 @@ folder("Sources/Testing") {
   library("ClusterSimulator", looseImports)
     .uses("APIServer ClusterDNS Containers Controllers EtcdTransport HostEnvironment HTTPServer Images KubeAPI")
     .uses("KubeClient Linux NodeAgent PKI PluginRPC Primitives Scheduler ServiceProxy SimulatedMachines Devices")
-    .uses("Logging")
+    .uses("Logging LocalVolumeRules")
 }
 
 folder("Sources/Commands") {

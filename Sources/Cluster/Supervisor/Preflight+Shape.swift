@@ -3,6 +3,7 @@ import Glibc
 import Linux
 import Machines
 import Primitives
+import StoreMember
 
 extension Preflight {
   /// Runs the checks that don't depend on the machine's role in a cluster, in the order most useful to the user.
@@ -26,6 +27,24 @@ extension Preflight {
     }
   }
 
+  /// A majority of members without data would found an empty store beside the one that has the data, and be ready.
+  private static func checkFounders(of shape: ClusterShape) throws {
+    let folder: String = shape.directory + "/store"
+    let empty: [String] = try shape.members.map(\.name).filter { try Disk.list("\(folder)/\($0)").isEmpty }
+    let founders: [ClusterShape.Member] = ClusterShape.founders(shape.options)
+    guard shape.origin == .found, empty.count * 2 > founders.count else { return }
+    let new: UInt64 = StoreIdentity.clusterID(
+      members: founders.map { StoreIdentity.memberID(peerURLs: [$0.peerURL], token: "martlet-up") })
+    let others: [String] = try Disk.list(folder).sorted().filter {
+      StoreIdentity.clusterID(ofDataIn: "\(folder)/\($0)") ?? new != new
+    }
+    guard !others.isEmpty else { return }
+    throw StartFailure(
+      "the store's data is in \(others.joined(separator: ", ")) below \(folder), and \(empty.joined(separator: ", ")) would "
+        + "found an empty store beside it. Give the --store-ports with which the cluster was first started or restored; "
+        + "if members have lost their data, restore a backup")
+  }
+
   /// Also makes the parts' folders. Saving the `MachineState` afterwards syncs their names.
   static func check(_ shape: ClusterShape) throws {
     for node in shape.nodes where !NodeName.isValid(node.name) {
@@ -35,6 +54,7 @@ extension Preflight {
       }
       try NodeName.check(node.name, origin: "the name")
     }
+    try checkFounders(of: shape)
     if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }
     for node in shape.nodes { mkdir(node.directory, 0o755) }
     // A single node keeps its images in `node/images`, where `--image-dir` in users' scripts points.

@@ -1,4 +1,5 @@
 import Crypto
+import Persistence
 import Primitives
 import Replica
 
@@ -34,6 +35,11 @@ public enum StoreIdentity {
       }
     }
     return hash(bytes)
+  }
+
+  /// The id of the cluster whose member's data is in a directory; nil if there is none, or it can't be read.
+  public static func clusterID(ofDataIn directory: String) -> UInt64? {
+    try? WriteAheadLog.identity(in: StoreLogPlace.directory(of: directory), fileSystem: LinuxFileSystem())?.clusterID
   }
 
   private static func hash(_ bytes: [UInt8]) -> UInt64 {

@@ -111,7 +111,7 @@ class BadDay(Day):
             expect(command(first, "snapshot", "restore", "--to-time", moment, "--dry-run"), "is newer by", "statefulsets")
             for host in reversed(self.cluster.hosts):
                 command(host, "down")
-            command(first, "snapshot", "restore", "--to-time", moment, "--store-ports", "2379")
+            command(first, "snapshot", "restore", "--to-time", moment)
             others, self.cluster.control_plane = self.cluster.control_plane[1:], []
             self.cluster.found(first)
             for host in others:

@@ -344,6 +344,8 @@ class Cases:
         shutil.copytree("shop/snapshots/archive", "carried")
         run(MARTLET, "snapshot", "restore", "--data-dir=fresh", ports, "--dir=carried", f"--to-time={moment}")
         assert "10.77.0.0/16" in Path("fresh/machine.json").read_text()
+        more = ",".join([ports, str(next(PORTS)), str(next(PORTS))])
+        run(*up, more, "--data-dir=fresh", fails="m2, m3 would found an empty store")
         cluster = Server("fresh", *up, until="API server")
         assert kubectl("get secret/login -o jsonpath={.data.password}{..colour}") == text("one")
         cluster.stop()

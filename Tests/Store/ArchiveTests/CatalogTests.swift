@@ -114,7 +114,7 @@ extension ArchiveFile {
       ArchiveCatalog(history: 1, files: keys).attachmentChoices(at: LogIndex(15)) == [1, 3, 2, 0].map { keys[$0] })
   }
 
-  @Test func onlyANewFileWithTheMembersIDThatItDidNotWriteRevealsAnOriginal() throws {
+  @Test func onlyLaterFilesWithTheMembersIDThatItDidNotWriteRevealAnOriginal() throws {
     let settings = ArchiveSettings(interval: .seconds(1), retention: .seconds(3_600))
     let start = Instant(nanoseconds: 0)
     var watch = try #require(

@@ -19,7 +19,7 @@ import Primitives
 //     members know     cluster's level
 //     1 1 1            1
 //     1 1 1..2         1                  the first one is upgraded
-//     1..2 1..2 1..2   2                  the last one tells its range, and the upgrade is finalized
+//     1..2 1..2 1..2   2                  the last one announces its range, and the upgrade is finalized
 //     1..2 1..2 1..3   2
 //
 // Releases before level 2 tell nothing, and ignore the entries that do: a member that has told nothing counts as

@@ -59,13 +59,13 @@ public struct ArchiveSource: Sendable {
       try scratch.withMemory { memory, checkRoom in
         let folder: String = ArchiveFolder(history: catalog.history, in: bucket == nil ? name : scratch.path).path
         defer { if bucket != nil { try? Disk.removeTree(folder) } }
-        var reader: ArchiveReader = ArchiveReader(
-          catalog, folder: folder, fileSystem: LinuxFileSystem(), memory: memory
-        ) {
+        let fileSystem: LinuxFileSystem = LinuxFileSystem()
+        var reader: ArchiveReader = ArchiveReader(catalog, folder: folder, fileSystem: fileSystem, memory: memory) {
           try checkRoom()
           guard let bucket else { return }
-          // A bucket's archive has no bound, so the disk holds only the files that are being read.
-          try Disk.removeTree(folder)
+          // A bucket's archive has no bound, so the disk holds only the files that are being read. `fileSystem` keeps
+          // files open, and with them their space, unless it removes them itself.
+          try fileSystem.perform(Disk.names(in: folder).map { .remove(path: "\(folder)/\($0)") })
           try scratch.checkRoom(for: $0.reduce(0) { $0 + Int($1.bytes) })
           try Self.download($0, from: ArchiveBucket(history: catalog.history, in: bucket), to: folder)
         }

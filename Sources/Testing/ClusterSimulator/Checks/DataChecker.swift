@@ -1,11 +1,15 @@
 import KubeAPI
 import Linux
+import LocalVolumeRules
+import NodeAgent
 
 /// Checks the guarantee "Data stays" for volumes and their claims.
 final class DataChecker {
   private let cluster: Cluster
   /// The local volumes whose directories must exist, by UID.
   private var kept: [String: AnyObjectView] = [:]
+  /// The deleted local volumes, by name. Their directories may be in the trash, which nothing leaves within a run.
+  private var deleted: [String: AnyObjectView] = [:]
 
   init(_ cluster: Cluster) { self.cluster = cluster }
 
@@ -16,7 +20,11 @@ final class DataChecker {
     let object: AnyObjectView = write.object
     if write.kind == "PersistentVolume" {
       if object.status["phase"] == "Bound", object.spec.has("local") { kept[object.uid] = object }
-      if write.beginsDeletion, AnyObjectView(write.old).isDiscardable { kept[object.uid] = nil }
+      if write.beginsDeletion, AnyObjectView(write.old).isDiscardable,
+        kept.removeValue(forKey: object.uid) != nil, !object.annotations.has(TrashRetention.key)
+      {
+        deleted[object.name] = object
+      }
       if object.status["phase"] == "Released", let claim = state.find(uid: object.spec["claimRef"]["uid"].string) {
         story.check(claim.spec["volumeName"].string != object.name, .dataStays, claim, "has a released volume")
       }
@@ -57,7 +65,14 @@ final class DataChecker {
   }
 
   func checkDirectories() {
-    for volume in kept.values where state.find(uid: volume.uid)?.isDiscardable != true {
+    for volume in deleted.values {
+      let path: String = volume.spec["local"]["path"].string ?? ""
+      let trash: VolumeTrash = VolumeTrash(in: String(path.dropLast(volume.name.count + 1)))
+      story.check(
+        Disk.exists(path) || (try? trash.entries())?.contains { $0.volume == volume.name } == true, .dataStays, volume,
+        "is neither in use nor in the trash")
+    }
+    for volume in kept.values where state.find(uid: volume.uid)?.isDiscardable != true && deleted[volume.name] == nil {
       story.check(Disk.exists(volume.spec["local"]["path"].string ?? ""), .dataStays, volume, "has lost its directory")
     }
   }

@@ -136,21 +136,41 @@ struct User {
     }
     guard let found = find(.volumeClaims, claim), oneIn(3) else {
       _ = try? await client.create(.volumeClaims, namespace: namespace, claim)
-      var spec: Value = Manifest.podSpec(ends: oneIn(2), mounts: true)
-      spec["volumes"] = [["name": "data", "persistentVolumeClaim": ["claimName": Value(className)]]]
-      var pod: Value = Manifest.object(className, spec)
-      pod["metadata"]["name"] = Value("\(className)-\(pick(1, 2))")
-      return try await toggle(.pods, pod)
+      return try await togglePod(ofClaim: className)
     }
     try await client.delete(.volumeClaims, namespace: namespace, name: found.name)
     try await world.sleep(for: .seconds(1))
     await evict(state.pods.filter { $0.app == className && $0.namespace == namespace })
     // The deletion was a mistake: an operator tries to rescue the volume.
-    guard let volume = found.spec["volumeName"].string, oneIn(2) else { return }
+    guard let volume = found.spec["volumeName"].string else { return }
+    guard oneIn(2) else { return className == "local" ? try await undelete(volume, of: claim) : () }
     for _ in 0..<3_000 where state.find("PersistentVolume", named: volume)?.status["phase"] == "Bound" {
       try await world.sleep(for: .milliseconds(10))
     }
     try await client.patch(.volumes, name: volume, .merge, ["spec": ["persistentVolumeReclaimPolicy": "Retain"]])
+  }
+
+  private func togglePod(ofClaim name: String) async throws {
+    var spec: Value = Manifest.podSpec(ends: oneIn(2), mounts: true)
+    spec["volumes"] = [["name": "data", "persistentVolumeClaim": ["claimName": Value(name)]]]
+    var pod: Value = Manifest.object(name, spec)
+    pod["metadata"]["name"] = Value("\(name)-\(pick(1, 2))")
+    try await toggle(.pods, pod)
+  }
+
+  /// Applies what `martlet undelete` would print, as soon as the node has deleted the volume.
+  private func undelete(_ name: String, of claim: Value) async throws {
+    guard let past = state.find("PersistentVolume", named: name), past.spec.has("local") else { return }
+    for _ in 0..<3_000 where state.find(uid: past.uid) != nil { try await world.sleep(for: .milliseconds(10)) }
+    var volume: Value = ["spec": past.spec]
+    for key in ["name", "labels", "annotations"] { volume["metadata"][key] = past.object["metadata"][key] }
+    for key in ["uid", "resourceVersion"] { volume["spec"]["claimRef"].remove(key) }
+    try await client.create(.volumes, volume)
+    var claim: Value = claim
+    claim["spec"].remove("dataSource")
+    claim["spec"]["volumeName"] = Value(name)
+    try await client.create(.volumeClaims, namespace: namespace, claim)
+    try await togglePod(ofClaim: "local")
   }
 
   // MARK: Custom resources

@@ -58,7 +58,7 @@ struct ClusterState: Sendable, Equatable {
   /// Whether a member announces another release or other levels than it has announced before.
   func isChangeOfRelease(_ command: ClusterCommand) -> Bool {
     switch command {
-    case .tellRelease(let told): releases.contains { $0.member == told.member && $0 != told }
+    case .tellRelease(let new): releases.contains { $0.member == new.member && $0 != new }
     case .announceLevels(let id, let announced): (levels(of: id) ?? announced) != announced
     default: false
     }
