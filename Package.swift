@@ -218,12 +218,12 @@ folder("Sources/Orchestrator/ControlPlane") {
   // The linker keeps the first copy of each helper that the compiler generates, such as the one that copies a `Value`,
   // and takes modules in alphabetical order. So the first module must be an optimized one.
   library("APICensus", strict + noExclusivityChecks + staysOnExecutor)
-    .uses("HostEnvironment KubeAPI KubeKinds KubeSchema RequestHandlers ClusterHealth LocalVolumeRules")
+    .uses("HostEnvironment KubeAPI KubeKinds KubeSchema RequestHandlers ClusterHealth LocalVolumeRules IngressRules")
   library("APIServer", strict + unoptimized + staysOnExecutor)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Prometheus CWebPage EtcdWire Scheduler EventLoops TextFiles KubeKinds Linux Reachability KubeClient X509")
     .uses("SwiftASN1 Crypto _CryptoExtras NIOPosix Logging CommonKinds KubeDiscovery KubeSchema RequestHandlers")
-    .uses("APICensus ClusterHealth")
+    .uses("APICensus ClusterHealth IngressRules")
   library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
     .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema TLSTrust")
@@ -270,7 +270,7 @@ folder("Sources/Cluster") {
   library("PastObjects", strict + unoptimized)
     .uses("Archive Backup EtcdMessages EtcdProto EtcdTransport KubeAPI KubeKinds KubeSchema KubeYAML Linux Machines")
     .uses("MVCC Persistence Primitives Replica RequestHandlers StoreMember LocalVolumeRules Diagnostics")
-    .uses("SnapshotStorage")
+    .uses("SnapshotStorage ClusterPlan")
   library("Doctor", looseImports + unoptimized)
     .uses("CLinux ClusterDNS ClusterPlan DNS HTTP1Client KubeAPI KubeClient Linux Machines NodeAgent NodeNetwork")
     .uses("Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL TLSTrust")
@@ -343,7 +343,7 @@ folder("Tests/Cluster") {
   tests("SupervisorTests")
     .uses("ClusterPlan Primitives Supervisor TestKit KubeAPI Linux Machines NodeAgent PKI X509 RequestHandlers")
   tests("BackupTests").uses("Backup SnapshotStorage TestKit ObjectStorage")
-  tests("PastObjectsTests").uses("KubeAPI KubeYAML PastObjects Primitives")
+  tests("PastObjectsTests").uses("KubeAPI KubeYAML PastObjects Primitives ClusterPlan")
   tests("DoctorTests").uses("ClusterPlan Doctor NodeNetwork Primitives SnapshotStorage")
 }
 

@@ -69,6 +69,7 @@ struct StatusCommand: AsyncParsableCommand {
       if lines.count == 1 { lines.append("") }
       for (index, row) in rows.enumerated() { lines.append((index == 0 ? title : "").padded(to: 14) + row) }
     }
+    if !status["faults"].isEmpty { section("Cluster", status["faults"].elements.map { $0["cause"].shown }) }
     if case let nodes = status["nodes"], !nodes.isNull {
       let items: [String] = nodes["items"].elements.map {
         "\($0["name"].shown): " + $0["states"].strings.joined(separator: ", ")
@@ -80,6 +81,7 @@ struct StatusCommand: AsyncParsableCommand {
     if !status["trash"].isNull { section("Trash", rows(ofTrash: status["trash"])) }
     if status["upgrade"]["recent"] == true { section("Upgrade", [status["upgrade"]["summary"].shown]) }
     if !status["applications"].isNull { section("Applications", rows(ofApplications: status["applications"])) }
+    if !status["warnings"].isEmpty { section("Warnings", status["warnings"].strings) }
     if !status["unchecked"].isEmpty {
       section("Not checked", [status["unchecked"].strings.joined(separator: ", ") + " (no permission)"])
     }

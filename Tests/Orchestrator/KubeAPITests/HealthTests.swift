@@ -53,10 +53,60 @@ import Testing
     #expect(verdict([try Self.object("StatefulSet", "db", "{spec: {replicas: 0}}")], after: 121) == "healthy")
   }
 
-  @Test func onlyTheNewestRunOfACronJobCounts() throws {
+  @Test func theNewestFinishedRunOfACronJobCounts() throws {
     let failed = try Self.object("Job", "a", owner: "cron", "{status: {conditions: [{type: Failed, status: 'True'}]}}")
     #expect(verdict([failed]) == "failing a")
-    #expect(verdict([failed, try Self.object("Job", "b", owner: "cron", at: 5)]) == "healthy")
+    #expect(verdict([failed, try Self.object("Job", "b", owner: "cron", at: 5)]) == "failing a", "b may fail too")
+    let done = "{status: {conditions: [{type: Complete, status: 'True'}]}}"
+    #expect(verdict([failed, try Self.object("Job", "b", owner: "cron", at: 5, done)]) == "healthy")
+  }
+
+  private static func time(_ second: Int64) -> String { "'\(Timestamp(secondsSinceEpoch: second))'" }
+
+  @Test func anApplicationThatKeepsCrashingFailsAlsoWhileItRuns() throws {
+    func crashed(times: Int, reason: String = "Error") throws -> [Value] {
+      let run = "{exitCode: 1, reason: \(reason), startedAt: \(Self.time(0)), finishedAt: \(Self.time(50))}"
+      let container = "{restartCount: \(times), state: {running: {}}, lastState: {terminated: \(run)}}"
+      return try deployment(
+        ready: 1, pod: "{conditions: [{type: Ready, status: 'True'}], containerStatuses: [\(container)]}")
+    }
+    #expect(
+      try [60, 349, 350].map { verdict(try crashed(times: 2), after: $0) } == ["failing web", "failing web", "healthy"])
+    #expect(try verdict(crashed(times: 1), after: 60) == "healthy")
+    #expect(try verdict(crashed(times: 2, reason: "Unknown"), after: 60) == "healthy")
+  }
+
+  @Test func aSlowStartThatTheUserAllowedRaisesNoAlarm() throws {
+    let running = "[{name: a, state: {running: {startedAt: \(Self.time(0))}}}]"
+    let probe = "{name: a, startupProbe: {periodSeconds: 10, failureThreshold: 60}}"
+    let probed = try Self.object(
+      "Pod", "a", "{spec: {containers: [\(probe)]}, status: {containerStatuses: \(running)}}")
+    #expect(verdict([probed], after: 700) == "starting a" && verdict([probed], after: 721) == "failing a")
+    #expect(
+      verdict([try Self.object("Pod", "a", "{status: {initContainerStatuses: \(running)}}")], after: 9_000)
+        == "starting a")
+    let progress = "[{type: Progressing, status: 'True', lastUpdateTime: \(Self.time(8_990))}]"
+    let recreated = try Self.object("Deployment", "web", "{spec: {replicas: 1}, status: {conditions: \(progress)}}")
+    #expect(verdict([recreated], after: 9_000) == "starting web")
+  }
+
+  @Test func theClustersOwnFaultsCount() throws {
+    var verdict = Verdict()
+    let lease = AnyObjectView(
+      try Self.object("Lease", "kube-scheduler", "{spec: {leaseDurationSeconds: 15, renewTime: \(Self.time(0))}}"))
+    var namespace = try Self.object("Namespace", "shop")
+    namespace["metadata"]["deletionTimestamp"] = Value(Timestamp(secondsSinceEpoch: 0))
+    let faults: [ClusterFault?] = [
+      .ofLeader(lease, now: Timestamp(secondsSinceEpoch: 20)), .ofLeader(lease, now: Timestamp(secondsSinceEpoch: 21)),
+      .ofPodNetwork(["a": ["lost"]]), .ofPodNetwork(["a": ["b"], "b": []]),
+      .ofNamespace(AnyObjectView(namespace), now: Timestamp(secondsSinceEpoch: 300)),
+      .ofNamespace(AnyObjectView(namespace), now: Timestamp(secondsSinceEpoch: 301)),
+    ]
+    verdict.add(faults: faults.compactMap(\.self))
+    #expect(
+      verdict.value["headlines"].strings == [
+        "No scheduler is working", "The pod network is cut", "The deletion of the namespace shop is stuck",
+      ])
   }
 
   @Test func theStoreTheNodesAndTheBackupsCount() {

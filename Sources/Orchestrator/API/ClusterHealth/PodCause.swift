@@ -121,6 +121,14 @@ public enum Events {
       .sorted { ($0.0, $0.1) > ($1.0, $1.1) }.map(\.2)
   }
 
+  /// Why a claim gets no volume, from its events; nil unless the newest one says so.
+  public static func refusal(ofClaim name: String, in events: [Value]) -> String? {
+    guard let newest = newestFirst(events.filter { $0["reason"] != "ExternalProvisioning" }).first,
+      newest["type"] == "Warning"
+    else { return nil }
+    return "The claim \(name) has no volume: \(newest["message"].string ?? "")"
+  }
+
   /// The message of the newest warning, unless the scheduler has solved that since.
   static func warning(in events: [Value]) -> String? {
     newestFirst(events).first { $0["type"] == "Warning" && $0["reason"] != "FailedScheduling" }?["message"].string

@@ -9,6 +9,8 @@ public struct PodHealth: Sendable {
 
   /// How long a pod may be not ready, or overdue to stop, before it counts as failing.
   public static let grace: Duration = .seconds(120)
+  /// How long a pod counts as crashing after the second of two short runs, although its container runs again.
+  private static let crashMemory: Duration = .seconds(300)
   /// Why containers wait on an ordinary start.
   static let startReasons: Set<String> = ["", "ContainerCreating", "PodInitializing"]
 
@@ -19,6 +21,8 @@ public struct PodHealth: Sendable {
   private let reported: State
   /// When a waiting pod begins to count as failing; nil if it may wait for ever.
   private let deadline: Timestamp?
+  /// Until when its last crash counts; nil unless it keeps crashing.
+  private let crashEnd: Timestamp?
 
   public init(_ pod: PodView) {
     subject = Subject(pod, apiVersion: "v1", kind: "Pod")
@@ -39,7 +43,23 @@ public struct PodHealth: Sendable {
       reported = isStuck ? .failing : pod.isReady ? .running : .waiting
     }
     deadline = reported == .waiting ? Self.waitingSince(pod)?.adding(Self.grace) : nil
+    crashEnd =
+      pod.isFinished || pod.isBeingDeleted
+      ? nil : pod.statuses.compactMap(Self.lastCrash).max()?.adding(Self.crashMemory)
   }
+
+  /// The end of a container's last run, if that was a short one and not its first. Nodes report a reboot as `Unknown`.
+  private static func lastCrash(_ status: Value) -> Timestamp? {
+    let run: Value = status["lastState"]["terminated"]
+    guard status["restartCount"].integer ?? 0 >= 2, run["exitCode"].integer ?? 0 != 0, status["state"].has("running"),
+      run["reason"].string?.hasSuffix("Unknown") != true, let start = run["startedAt"].timestamp,
+      let end = run["finishedAt"].timestamp, end.since(start) < crashMemory
+    else { return nil }
+    return end
+  }
+
+  /// The state for the verdict, which remembers crashes.
+  func judgedState(at now: Timestamp) -> State { crashEnd.map { now < $0 } == true ? .failing : state(at: now) }
 
   public func state(at now: Timestamp) -> State { deadline.map { $0 < now } == true ? .failing : reported }
 
@@ -50,7 +70,28 @@ public struct PodHealth: Sendable {
       pod.object["spec"]["restartPolicy"] != "Always"
       && pod.object["status"]["containerStatuses"].elements.contains { $0["state"].has("terminated") }
     guard pod.object["spec"]["schedulingGates"].isEmpty, !hasCompleted else { return nil }
-    return pod.condition("Ready")?["lastTransitionTime"].timestamp ?? pod.creationTime
+    var since: Timestamp? = pod.condition("Ready")?["lastTransitionTime"].timestamp ?? pod.creationTime
+    let containers: [Value] = pod.object["spec"]["initContainers"].elements + pod.object["spec"]["containers"].elements
+    for status in pod.statuses where status["ready"] != true || status["state"].has("terminated") {
+      let spec: Value = containers.first { $0["name"] == status["name"] } ?? .null
+      let isInit: Bool = pod.object["status"]["initContainerStatuses"].elements.contains(status)
+      // An init container takes as long as it needs, and the pod's time begins when it ends.
+      if isInit, spec["restartPolicy"] != "Always", status["state"].has("running") { return nil }
+      let begun: Timestamp? =
+        status["state"]["terminated"]["finishedAt"].timestamp
+        ?? status["state"]["running"]["startedAt"].timestamp?.adding(startupTime(of: spec))
+      if let begun { since = max(since ?? begun, begun) }
+    }
+    return since
+  }
+
+  /// How long a container's own probes let it start.
+  private static func startupTime(of container: Value) -> Duration {
+    func number(_ value: Value) -> Int64 { min(max(value.integer ?? 0, 0), 86_400) }
+    let probe: Value = container["startupProbe"]
+    return .seconds(
+      number(probe["initialDelaySeconds"]) + number(probe["periodSeconds"]) * number(probe["failureThreshold"])
+        + number(container["readinessProbe"]["initialDelaySeconds"]))
   }
 }
 
@@ -69,7 +110,7 @@ public struct Subject: Sendable {
   public let name: String
   public let uid: String
 
-  init(_ object: some ObjectView, apiVersion: String, kind: String) {
+  public init(_ object: some ObjectView, apiVersion: String, kind: String) {
     (self.apiVersion, self.kind) = (apiVersion, kind)
     (namespace, name, uid) = (object.namespace, object.name, object.uid)
   }

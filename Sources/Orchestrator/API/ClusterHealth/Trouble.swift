@@ -18,8 +18,8 @@ public struct Trouble: Sendable {
     let byUID: [String: Workload] = Dictionary(workloads.map { ($0.subject.uid, $0) }) { first, _ in first }
     func owner(_ uid: String?) -> Workload? { uid.flatMap { byUID[$0] } }
     var (found, worst): ([Trouble], [String: PodHealth]) = ([], [:])
-    for pod in pods where [.waiting, .failing].contains(pod.state(at: now)) {
-      let isFailing: Bool = pod.state(at: now) == .failing
+    for pod in pods where [.waiting, .failing].contains(pod.judgedState(at: now)) {
+      let isFailing: Bool = pod.judgedState(at: now) == .failing
       guard let parent = owner(pod.controllerUID) else {
         let summary: String = pod.isUnschedulable ? "No node fits" : isFailing ? "Failing" : "Not ready"
         found.append(Trouble(subject: pod.subject, isFailing: isFailing, pod: pod.subject, summary: summary))
@@ -30,9 +30,9 @@ public struct Trouble: Sendable {
       if pod.isFinished, top.subject.kind != "Job" || top.failure == nil { continue }
       if isFailing || worst[top.subject.uid] == nil { worst[top.subject.uid] = pod }
     }
-    // Only the newest run of a CronJob counts.
+    // Of a CronJob's runs, the newest that has ended counts.
     var lastRuns: [String?: Timestamp] = [:]
-    for job in workloads where job.subject.kind == "Job" && job.controllerUID != nil {
+    for job in workloads where job.isFinished && job.controllerUID != nil {
       lastRuns[job.controllerUID] = max(job.created, lastRuns[job.controllerUID] ?? job.created)
     }
     for workload in workloads where owner(workload.controllerUID) == nil {
@@ -45,12 +45,13 @@ public struct Trouble: Sendable {
   private static func of(_ workload: Workload, worst pod: PodHealth?, now: Timestamp) -> Trouble? {
     let hasNoPods: Bool = pod == nil && workload.wanted > 0 && workload.ready == 0
     let isFailing: Bool =
-      workload.failure != nil || pod?.state(at: now) == .failing
-      || hasNoPods && now.since(workload.created) > PodHealth.grace
-    guard isFailing || workload.ready < workload.wanted else { return nil }
+      workload.failure != nil || pod?.judgedState(at: now) == .failing
+      || hasNoPods && now.since(workload.podlessSince ?? now) > PodHealth.grace
+    guard isFailing || workload.ready < workload.wanted || workload.isIdle else { return nil }
     let summary: String =
       workload.subject.kind == "Job"
-      ? (workload.failure == nil ? "Failing" : "Failed") : "\(workload.ready) of \(workload.wanted) ready"
+      ? (workload.failure != nil ? "Failed" : workload.isIdle ? "No pod" : "Failing")
+      : "\(workload.ready) of \(workload.wanted) ready"
     return Trouble(
       subject: workload.subject, isFailing: isFailing, pod: pod?.subject, summary: summary, cause: workload.failure)
   }
@@ -60,11 +61,14 @@ public struct Trouble: Sendable {
   /// - Parameters:
   ///   - object: the current state of ``pod``, if there is one.
   ///   - events: those of the pod, or else of the subject.
-  public mutating func explain(pod object: Value?, events: [Value]) {
-    if let object {
+  ///   - refusal: why one of the pod's claims gets no volume.
+  public mutating func explain(pod object: Value?, events: [Value], refusal: String? = nil) {
+    if let refusal {
+      (cause, isFailing) = (refusal, true)
+    } else if let object {
       cause = PodCause(PodView(object), events: events).text ?? cause
     } else if cause == nil, let newest = Events.newestFirst(events).first, newest["reason"] == "FailedCreate" {
-      // StatefulSets and DaemonSets have no condition for this.
+      // StatefulSets, DaemonSets and Jobs have no condition for this.
       (cause, isFailing) = (newest["message"].string, true)
     }
   }
@@ -74,5 +78,12 @@ public struct Trouble: Sendable {
     (value["failing"], value["summary"], value["cause"]) = (Value(isFailing), Value(summary), Value(cause))
     value["pod"] = Value(pod?.name)
     return value
+  }
+}
+
+extension Trouble {
+  /// A failing object that runs no pods, such as an Ingress.
+  public init(_ subject: Subject, summary: String, cause: String) {
+    self.init(subject: subject, isFailing: true, pod: nil, summary: summary, cause: cause)
   }
 }

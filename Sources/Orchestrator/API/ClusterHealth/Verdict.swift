@@ -71,6 +71,18 @@ public struct Verdict: Sendable {
     }
   }
 
+  public mutating func add(faults: [ClusterFault]) {
+    for fault in faults.prefix(Self.listed) {
+      failures.append(fault.headline)
+      document["faults"].append(["headline": Value(fault.headline), "cause": Value(fault.cause)])
+    }
+  }
+
+  /// Adds what doesn't fail yet, but needs attention.
+  public mutating func add(warnings: [String]) {
+    for warning in warnings.prefix(Self.listed) { document["warnings"].append(Value(warning)) }
+  }
+
   /// Adds a part that informs, and doesn't change the verdict. A null part is left out.
   public mutating func note(_ name: String, _ part: Value) { document[name] = part }
 

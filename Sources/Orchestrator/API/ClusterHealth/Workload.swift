@@ -14,6 +14,11 @@ public struct Workload: Sendable {
   /// Zero for a Job, and for what is being deleted.
   let wanted: Int64
   let ready: Int64
+  /// Whether this is a Job that has ended, and whether it is one that should have a pod but has none.
+  let isFinished: Bool
+  let isIdle: Bool
+  /// When a Deployment last made progress; otherwise the creation, or nil once a controller has looked.
+  let podlessSince: Timestamp?
   /// The message of a condition by which the controller reports a failure.
   let failure: String?
 
@@ -24,6 +29,14 @@ public struct Workload: Sendable {
     let replicas: Int64? = status["desiredNumberScheduled"].integer ?? object["spec"]["replicas"].integer
     wanted = view.isBeingDeleted ? 0 : replicas ?? 0
     ready = status["numberReady"].integer ?? status["readyReplicas"].integer ?? 0
+    isFinished = ["Complete", "Failed"].contains { view.condition($0)?["status"] == "True" }
+    isIdle =
+      subject.kind == "Job" && !isFinished && !view.isBeingDeleted && object["spec"]["suspend"] != true
+      && object["spec"]["parallelism"] != 0 && status.has("startTime")
+      && ["active", "terminating", "succeeded", "failed"].allSatisfy { status[$0].integer ?? 0 == 0 }
+      && status["uncountedTerminatedPods"].isEmpty
+    podlessSince =
+      view.condition("Progressing")?["lastUpdateTime"].timestamp ?? (status.has("observedGeneration") ? nil : created)
     let failed: Value? = view.conditions.first {
       $0["status"] == ($0["type"] == "Progressing" ? "False" : "True")
         && ["ReplicaFailure", "Progressing", "Failed"].contains($0["type"].string ?? "")

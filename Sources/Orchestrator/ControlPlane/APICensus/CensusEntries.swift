@@ -1,4 +1,5 @@
 import ClusterHealth
+import IngressRules
 import KubeAPI
 import LocalVolumeRules
 
@@ -45,6 +46,10 @@ struct NodeEntry: CensusEntry {
   let isCordoned: Bool
   /// Such as `MemoryPressure`.
   let pressures: [String]
+  /// The nodes whose pods this one can't reach, as far as it watches them.
+  let unreachable: [String]
+  /// A port that the Ingress wants here, and another program has.
+  let takenPort: Int?
   let allocatable: Room
   let trash: (count: Int, bytes: Int64)
 
@@ -54,6 +59,8 @@ struct NodeEntry: CensusEntry {
     isCordoned = node.isUnschedulable
     pressures = node.conditions.filter { $0["status"] == "True" }.compactMap { $0["type"].string }
       .filter { $0.hasSuffix("Pressure") }
+    unreachable = (node.annotations["martlet.io/unreachable-nodes"].string ?? "").split(separator: ",").map(String.init)
+    takenPort = IngressPorts(node: object).states.filter { $0.value == .failed }.keys.min()
     trash = VolumeInventory(of: node).map { ($0.trashCount, $0.trashBytes) } ?? (0, 0)
     let amounts = node.allocatable
     allocatable = Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: amounts["pods"].value)

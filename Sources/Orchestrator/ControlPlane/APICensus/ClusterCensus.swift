@@ -100,6 +100,20 @@ package actor ClusterCensus {
     return nodes.map { ($0.name, $1.ready, $1.isCordoned, $1.pressures) }
   }
 
+  /// Names a ready node on which another program has a port of the Ingress.
+  package func takenIngressPort() async -> String? {
+    await refresh()
+    for (node, entry) in nodes where entry.ready == "True" {
+      if let port = entry.takenPort { return "Another program has port \(port) on the node \(node.name)" }
+    }
+    return nil
+  }
+
+  package func podNetworkFault() async -> ClusterFault? {
+    await refresh()
+    return .ofPodNetwork(Dictionary(nodes.filter { $0.entry.ready == "True" }.map { ($0.name, $1.unreachable) }) { $1 })
+  }
+
   /// The deleted volumes that nodes keep, with the nodes that keep the most; null if there are none.
   package func trash() async -> Value {
     await refresh()

@@ -23,7 +23,11 @@ extension PageEndpoints {
     } else {
       verdict.add(nodes: await census.nodeStates())
       verdict.note("trash", await census.trash())
+      verdict.add(faults: [await census.podNetworkFault()].compactMap(\.self))
     }
+    verdict.add(faults: await faults(in: namespace, for: user))
+    let sites: (troubles: [Trouble], warnings: [String]) = await ingressTroubles(in: namespace, for: user)
+    verdict.add(warnings: sites.warnings + (await ignoredObjects(for: user)))
     var resources: [String] = []
     for name in Workload.resources {
       if (try? await list(name, in: namespace, by: user)) == nil { verdict.skip(name) } else { resources.append(name) }
@@ -35,10 +39,25 @@ extension PageEndpoints {
     let events: [String: [Value]] = await events(about: uids, in: namespace, by: user)
     for (index, trouble) in shown.enumerated() {
       let uid: String = (trouble.pod ?? trouble.subject).uid
-      troubles[index].explain(pod: objects.first { $0.uid == uid }?.valueWithoutManagers, events: events[uid] ?? [])
+      let pod: Value? = objects.first { $0.uid == uid }?.valueWithoutManagers
+      troubles[index].explain(pod: pod, events: events[uid] ?? [], refusal: await claimRefusal(of: pod, by: user))
     }
-    verdict.add(applications: troubles)
+    verdict.add(applications: troubles + sites.troubles)
     return verdict.value
+  }
+
+  /// Why a pod that waits for a node gets no volume for one of its claims.
+  private func claimRefusal(of object: Value?, by user: UserInfo) async -> String? {
+    guard let pod = object.map(PodView.init), pod.nodeName.isEmpty, !pod.claims.isEmpty,
+      let claims = try? await list("persistentvolumeclaims", in: pod.namespace, by: user).objects
+    else { return nil }
+    for claim in claims
+    where pod.claims.contains(where: { $0.claim == claim.name }) && !VolumeClaimView(claim.valueWithoutManagers).isBound
+    {
+      let events: [Value] = await events(about: [claim.uid], in: pod.namespace, by: user)[claim.uid] ?? []
+      if let refusal = Events.refusal(ofClaim: claim.name, in: events) { return refusal }
+    }
+    return nil
   }
 
   func cause(of name: String, in namespace: String, for user: UserInfo) async throws(StatusError) -> Value {

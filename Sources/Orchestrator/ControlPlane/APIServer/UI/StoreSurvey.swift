@@ -69,9 +69,7 @@ actor StoreSurvey {
       roster = list.bytes(2).map(Fields.init)
     }
     func report(of member: Fields) -> Report? { reports.first { $0.header.number(2) == member.number(1) } }
-    let others = roster.filter { report(of: $0) == nil }.compactMap {
-      $0.texts(4).first.flatMap(StoreClient.Endpoint.init)
-    }
+    let others = roster.filter { report(of: $0) == nil }.compactMap(Self.endpoint)
     reports += await self.reports(of: others.filter { !endpoints.contains($0) })
     for (endpoint, client) in clients where !endpoints.contains(endpoint) && !others.contains(endpoint) {
       client.close()
@@ -101,6 +99,17 @@ actor StoreSurvey {
       "members": .array(members), "problems": Value(Verdict.problems(ofStore: members)),
       "time": .double(Timestamp.now.date.timeIntervalSince1970 * 1_000),
     ]
+  }
+
+  /// The first member of `martlet up` advertises the loopback to clients until its first restart after a join. Its
+  /// client port lies just below its peer port.
+  private static func endpoint(of member: Fields) -> StoreClient.Endpoint? {
+    let client: StoreClient.Endpoint? = member.texts(4).first.flatMap(StoreClient.Endpoint.init)
+    guard client?.host == "127.0.0.1", let url = member.texts(3).first, let peer = StoreClient.Endpoint(url),
+      peer.isSecure,
+      peer.port - 1 == client?.port, let colon = url.lastIndex(of: ":")
+    else { return client }
+    return StoreClient.Endpoint("\(url[...colon])\(peer.port - 1)")
   }
 
   private func reports(of endpoints: [StoreClient.Endpoint]) async -> [Report] {

@@ -38,6 +38,12 @@ function troubles({ items, failing, starting }) {
   more > 0 && h('li.why', null, `And ${number(more)} more.`));
 }
 
+function notices({ faults = [], warnings = [] }) {
+  const rows = [...faults, ...warnings.map((cause) => ({ cause }))];
+  return rows.length > 0 && card('The cluster', h('ul.feed', null, rows.map(({ headline, cause }) => h('li', { key: cause },
+    h('p', null, badge({ tone: headline ? 'bad' : 'warn', word: headline ?? 'Warning' })), h('p.why', null, short(cause, 500))))));
+}
+
 function namespaces({ namespaces: first }) {
   return table(['Namespace', 'Pods'], first.map(({ name, counts }) => ({
     key: name, cells: [h('a', { href: address(['workloads', name]) }, name), podBar(counts)],
@@ -68,6 +74,7 @@ export function overview() {
     (pods.error ?? status.error) && loaded({ error: pods.error ?? status.error }),
     h('div.columns', null,
       h('div', null,
+        status.value && notices(status.value),
         status.value?.applications.items.length > 0 && card('Needs attention', troubles(status.value.applications)),
         card('Applications', loaded(watchKind(Deployment, deploymentScope, { limit: ROWS }), applications),
           ['All workloads', '#/workloads']),

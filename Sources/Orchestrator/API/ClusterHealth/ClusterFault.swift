@@ -1,0 +1,56 @@
+import KubeAPI
+
+/// A fault of the cluster itself, beside its nodes' conditions, its store and its backups.
+public struct ClusterFault: Sendable {
+  /// How long a namespace may take to go, and by how much a Lease may be overdue.
+  private static let namespaceGrace: Duration = .seconds(300)
+  private static let leaseGrace: Duration = .seconds(5)
+
+  let headline: String
+  let cause: String
+
+  /// - Parameter lease: that by which a scheduler or a controller manager leads.
+  public static func ofLeader(_ lease: AnyObjectView, now: Timestamp) -> ClusterFault? {
+    let part: String? = ["kube-scheduler": "scheduler", "kube-controller-manager": "controller manager"][lease.name]
+    let spec: Value = lease.object["spec"]
+    guard let part, let renewed = spec["renewTime"].timestamp, case let age = now.since(renewed),
+      age > .seconds(min(max(spec["leaseDurationSeconds"].integer ?? 0, 15), 3_600)) + leaseGrace
+    else { return nil }
+    return ClusterFault(
+      headline: "No \(part) is working",
+      cause:
+        "The Lease kube-system/\(lease.name) was last renewed \(age.components.seconds) s ago, unless the machines' clocks differ."
+    )
+  }
+
+  public static func ofNamespace(_ namespace: AnyObjectView, now: Timestamp) -> ClusterFault? {
+    guard let since = namespace.deletionTime, now.since(since) > namespaceGrace else { return nil }
+    let reasons: [String] = namespace.conditions.filter { $0["status"] == "True" }.compactMap { $0["message"].string }
+    return ClusterFault(
+      headline: "The deletion of the namespace \(namespace.name) is stuck", cause: reasons.joined(separator: ". "))
+  }
+
+  public static func missing(namespace: String) -> ClusterFault {
+    ClusterFault(
+      headline: "There is no namespace \(namespace)", cause: "'kubectl get namespaces' lists those that exist.")
+  }
+
+  /// - Parameter service: as `NAMESPACE/NAME`.
+  public static func deadWebhook(_ name: String, of configuration: String, service: String) -> ClusterFault {
+    ClusterFault(
+      headline: "The webhook \(name) refuses all that it matches",
+      cause: "Its Service \(service) has no ready endpoint, and \(configuration) has the failure policy Fail.")
+  }
+
+  /// - Parameter unreachable: for each ready node, the nodes whose pods it can't reach.
+  public static func ofPodNetwork(_ unreachable: [String: [String]]) -> ClusterFault? {
+    let cuts: [String] = unreachable.flatMap { node, others in
+      others.filter { unreachable[$0] != nil }.map { "\(node) can't reach the pods of \($0)" }
+    }.sorted()
+    guard !cuts.isEmpty else { return nil }
+    return ClusterFault(
+      headline: "The pod network is cut",
+      cause: cuts.prefix(Verdict.listed).joined(separator: ", ")
+        + ". 'martlet doctor' on those machines names the remedy.")
+  }
+}
