@@ -17,8 +17,10 @@ public struct ClusterBackup: Sendable {
   /// The path of the store's snapshot.
   public let store: String
   /// Nil for a backup of the store alone, which keeps the machine's keys and ranges.
-  public let keys: ClusterKeys?
-  let network: Value?
+  public var keys: ClusterKeys?
+  public var network: Value?
+  /// See `MachineState.restoredNodeRanges`.
+  public var nodeRanges: String?
   /// Microseconds since 1970; nil if the backup doesn't say.
   public let time: Int64?
   public private(set) var warnings: [String] = []
@@ -75,6 +77,7 @@ public struct ClusterBackup: Sendable {
     let damage: String = warnings.first.map { " (\($0.prefix { $0 != ";" }))" } ?? ""
     throw StartFailure(
       "\(origin) has only the store\(damage), and \(directory.map { $0 + "/pki" } ?? "a fresh machine") lacks the cluster's "
-        + "keys: copy that directory from a control-plane machine, or use a file from 'martlet snapshot save'")
+        + "keys: give kubeadm's folder with --pki, copy that directory from a control-plane machine, or use a file from 'martlet snapshot save'"
+    )
   }
 }

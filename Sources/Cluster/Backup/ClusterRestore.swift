@@ -31,7 +31,8 @@ public struct ClusterRestore {
     try checkNothingRuns()
     try backup.checkKeys(beside: directory)
     let (origin, keys): (String, ClusterKeys?) = (backup.origin, backup.keys)
-    let machine = try machineWithoutStore(network: backup.network, replacesNetwork: keys != nil)
+    let machine = try machineWithoutStore(
+      network: backup.network, nodeRanges: backup.nodeRanges, replacesNetwork: keys != nil)
     let staging = try StagingFolder(in: directory)
     defer { staging.remove() }
     // Keeps `martlet up` out until this process ends.
@@ -66,7 +67,7 @@ public struct ClusterRestore {
 
   /// The new text of `machine.json`. It keeps the nodes' names and addresses, and drops the machine's membership in the
   /// former cluster.
-  private func machineWithoutStore(network: Value?, replacesNetwork: Bool) throws -> String? {
+  private func machineWithoutStore(network: Value?, nodeRanges: String?, replacesNetwork: Bool) throws -> String? {
     let path = "\(directory)/\(MachineState.fileName)"
     let isPresent: Bool = try Disk.isPresent(path)
     guard isPresent || network != nil else { return nil }
@@ -76,7 +77,7 @@ public struct ClusterRestore {
     }
     for key in ["store", "workerOf", "isJoining"] { _ = machine.remove(key) }
     if replacesNetwork { _ = machine.remove("network") }
-    if let network { machine["network"] = network }
+    if let network { (machine["network"], machine["restoredNodeRanges"]) = (network, Value(nodeRanges)) }
     return machine.indentedJSON() + "\n"
   }
 

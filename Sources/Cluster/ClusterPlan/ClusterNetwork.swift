@@ -11,8 +11,14 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
   /// Values of ``agentFlags``, where the user gave one.
   public var agent: [String: String] = [:]
 
+  /// `--virtual-ip`: an address or `noVirtualIP`. Nil if it was never given.
+  public var virtualIPSetting: String?
+
+  public static let noVirtualIP: String = "none"
   /// The flags of the node agent on which nodes must agree, and their defaults.
-  public static let agentFlags: [String: String] = ["pod-network": "auto", "vxlan-port": "8472"]
+  public static let agentFlags: [String: String] = [
+    "pod-network": "auto", "vxlan-port": "8472", "cluster-domain": "cluster.local",
+  ]
   /// The preferred ranges of a new cluster. A cluster that has recorded no network uses them too.
   public static let standard: ClusterNetwork = ClusterNetwork(
     pods: CIDR.list("10.244.0.0/16"), services: CIDR.list("10.96.0.0/12"))
@@ -26,11 +32,28 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
     else { return nil }
     self.init(pods: pods, services: services)
     agent = values.filter { Self.agentFlags[$0.key] != nil }
+    virtualIPSetting = values["virtual-ip"]
   }
 
   /// The settings, keyed by the names of the flags of `martlet up`.
   public var values: [String: String] {
-    agent.merging(["cluster-cidr": pods.flagValue, "service-cidr": services.flagValue]) { $1 }
+    var values: [String: String] = agent.merging(["cluster-cidr": pods.flagValue, "service-cidr": services.flagValue]) {
+      $1
+    }
+    values["virtual-ip"] = virtualIPSetting
+    return values
+  }
+
+  public var virtualIP: IPAddress? { virtualIPSetting.flatMap { IPAddress($0) } }
+  /// Nil unless it was given.
+  public var domain: String? { agent["cluster-domain"] }
+
+  /// This machine's network with the settings that follow the cluster's. The other flags of the agent change node by node.
+  public func following(_ cluster: ClusterNetwork) -> ClusterNetwork {
+    guard ranges == cluster.ranges else { return cluster }
+    var network: ClusterNetwork = self
+    (network.virtualIPSetting, network.agent["cluster-domain"]) = (cluster.virtualIPSetting, cluster.domain)
+    return network
   }
 
   /// Whether the primary family is IPv6: that of the machines' addresses, the API and the store.

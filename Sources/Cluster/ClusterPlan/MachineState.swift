@@ -46,6 +46,10 @@ public struct MachineState: Codable, Equatable, Sendable {
   public var secondAddress: String?
   /// Nil before the first start, and in the file of an earlier release, which had ``ClusterNetwork/standard``.
   public var network: ClusterNetwork?
+  /// After a restore that had to guess the pod range, and until the next start: the nodes' lowest and highest ranges.
+  public var restoredNodeRanges: String?
+  /// Set while the machine has yet to learn whether a machine at the address of its last start is its original.
+  public var hasMoved: Bool?
   /// The addresses of the bridge between the machine and its nodes' namespaces.
   public var subnet: String?
   public var firstNode: FirstNode?

@@ -15,6 +15,8 @@ public struct RangePlan: Sendable {
   /// family.
   public var podOverride: CIDR?
   public var serviceOverride: CIDR?
+  /// `--virtual-ip`.
+  public var virtualIPSetting: String?
 
   private static let reserved: [CIDR] = CIDR.list(
     "0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/8", "fe80::/10", "ff00::/8")
@@ -150,6 +152,17 @@ public struct RangePlan: Sendable {
     return network
   }
 
+  /// The network of a restored store, whose pod range was guessed from its nodes. A given range may correct the guess.
+  public func correcting(_ guessed: ClusterNetwork, nodeRanges: [CIDR]) throws -> ClusterNetwork {
+    guard let pods else { return guessed }
+    if let stray = nodeRanges.first(where: { range in !pods.contains { $0.contains(range) } }) {
+      throw StartFailure("--cluster-cidr \(pods.flagValue) lacks the restored nodes' addresses \(stray)")
+    }
+    var network: ClusterNetwork = guessed
+    if pods.map(\.isV6) == guessed.pods.map(\.isV6) { network.pods = pods }
+    return network
+  }
+
   /// One sentence for each range that collides. A range that the user has named may lie within a wider route.
   public func collisions(of network: ClusterNetwork, with used: [UsedNetwork]) -> [String] {
     network.ranges.compactMap { range in
@@ -184,6 +197,7 @@ public struct RangePlan: Sendable {
     network.pods = recorded.pods.map { $0.isV6 == podOverride?.isV6 ? podOverride ?? $0 : $0 }
     network.services = recorded.services.map { $0.isV6 == serviceOverride?.isV6 ? serviceOverride ?? $0 : $0 }
     network.agent.merge(agent) { $1 }
+    network.virtualIPSetting = virtualIPSetting ?? recorded.virtualIPSetting
     return network
   }
 }

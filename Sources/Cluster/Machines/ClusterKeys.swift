@@ -33,6 +33,20 @@ public struct ClusterKeys: Sendable, Equatable {
     try self.init(files: files)
   }
 
+  /// Reads the `pki` folder of kubeadm.
+  ///
+  /// - Parameter encryption: the path of its API server's `--encryption-provider-config`.
+  public init(kubeadmFolder folder: String, encryption: String?) throws {
+    var paths: [String: String] = Dictionary(uniqueKeysWithValues: Self.required.map { ($0, "\(folder)/\($0)") })
+    for end in ["crt", "key"] where Disk.exists("\(folder)/front-proxy-ca.key") {
+      paths["front-proxy/ca.\(end)"] = "\(folder)/front-proxy-ca.\(end)"
+    }
+    paths["encryption-config.yaml"] = encryption
+    do { files = try paths.mapValues { String(decoding: try Disk.read($0), as: UTF8.self) } } catch {
+      throw StartFailure("cannot read the cluster's keys", cause: error)
+    }
+  }
+
   /// Writes the files with mode 0600, each synced, over those that are there.
   public func write(dataDirectory: String) throws { try Self.write(files, dataDirectory: dataDirectory) }
 

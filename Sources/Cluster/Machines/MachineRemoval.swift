@@ -12,6 +12,8 @@ public struct MachineRemoval {
   /// Reads this machine's data directory.
   public init(directory: String) throws {
     self.directory = directory
+    // A copy would remove its original's member and Node.
+    try CopyMark.check(in: directory)
     state = try MachineState(directory: directory)
   }
 
@@ -67,8 +69,11 @@ public struct MachineRemoval {
     let store = try StoreMembership(endpoints: DataDirectory.storeEndpoints(directory))
     var member: MemberList.Member?
     if state.storeURL != nil {
-      member = try await StorePlan(state, founders: [])
-        .member(ofMachine: name, addresses: addresses ?? [name], in: store.list())
+      let list: MemberList = try await store.list()
+      member = try StorePlan(state, founders: []).member(ofMachine: name, addresses: addresses ?? [name], in: list)
+      if member == nil, addresses == nil, let id = await FounderName.memberID(of: name, by: api) {
+        member = list.members.first { $0.id == id && $0 != list.own }
+      }
     }
     guard member != nil || addresses != nil else { throw StartFailure("the cluster has no machine named \(name)") }
     if let id = member?.id {

@@ -18,7 +18,7 @@ public struct OwnFiles {
   ]
   private static let machineNames: Set<String> = [
     "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
-    DataDirectory.snapshotBucketFile,
+    DataDirectory.snapshotBucketFile, CopyMark.fileName,
   ]
   /// The files of a worker, whose node uses the data directory itself as its folder.
   private static let nodeNames: Set<String> = ["image-store", "kubelet", "pods", "routes", "runtime", "volumes"]

@@ -34,6 +34,8 @@ public struct UpOptions: Sendable {
   /// More flags for the processes, by part.
   public var extra: [String: [String]] = [:]
   public var join: JoinRequest?
+  /// `--virtual-ip`, until another machine changes the setting.
+  public var virtualIPSetting: String?
 
   public init(_ flags: MachineFlags) throws {
     (self.flags, directory) = (flags, NodeFiles.absolute(flags.dataDir))
@@ -89,6 +91,7 @@ public struct UpOptions: Sendable {
   /// ``ranges``, plus the ranges and agent flags that the user passed directly to the parts.
   public func rangePlan(isWorker: Bool) -> RangePlan {
     var plan = ranges
+    plan.virtualIPSetting = virtualIPSetting
     let services =
       isWorker ? value(of: "--service-cidr", for: "node") : value(of: "--service-cluster-ip-range", for: "apiserver")
     plan.podOverride = value(of: "--cluster-cidr", for: isWorker ? "proxy" : "controllers").flatMap { CIDR(pool: $0) }

@@ -11,7 +11,9 @@ import StoreMember
 public struct ClusterOutline: Sendable {
   private static let systemNamespace: String = "/registry/namespaces/kube-system"
   /// The objects whose contents are compared between two states.
-  private static let compared: [String] = ["/registry/cronjobs/", "/registry/jobs/", systemNamespace]
+  private static let compared: [String] = [
+    "/registry/cronjobs/", "/registry/jobs/", systemNamespace, PastState.volumesPrefix, PastState.nodesPrefix,
+  ]
   /// These are too many to read, and come and go by themselves.
   private static let unread: Set<String> = [
     "pods", "replicasets", "endpoints", "endpointslices", "controllerrevisions",
@@ -30,8 +32,11 @@ public struct ClusterOutline: Sendable {
   /// The keys of the objects that are being deleted, and of the Secrets that are tokens.
   var deletions: [String] = []
   var tokens: Set<String> = []
+  /// The PersistentVolumes by their keys, and what `VolumeInventory` reads of the Nodes by their names.
+  var volumes: [String: VolumeView] = [:]
+  var nodes: [String: NodeView] = [:]
   /// Why the first unreadable object can't be read.
-  var unreadable: String?
+  public internal(set) var unreadable: String?
 
   public private(set) var keyCount: Int = 0
 
@@ -80,6 +85,8 @@ public struct ClusterOutline: Sendable {
   mutating func take(_ object: Value, at key: String) {
     let view: AnyObjectView = AnyObjectView(object)
     if key == Self.systemNamespace { identity = view.uid }
+    if object.isKind("PersistentVolume") { volumes[key] = VolumeView(object) }
+    if object.isKind("Node") { nodes[view.name] = NodeView(["metadata": ["annotations": view.annotations]]) }
     let isReleased: Bool =
       object.isKind("PersistentVolume") && object["status"]["phase"] == "Released"
       && object["spec"]["persistentVolumeReclaimPolicy"] == "Delete"

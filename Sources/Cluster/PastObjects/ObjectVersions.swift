@@ -37,7 +37,8 @@ public struct ObjectVersions: Sendable {
     versions.append(
       Version(
         revision: change.revision, time: change.time?.archiveTimeText, isExact: change.isExact, action: action,
-        managers: Version.managers(of: object, after: newest), object: object, previous: newest))
+        managers: action == "existed" ? [] : Version.managers(of: object, after: newest), object: object,
+        previous: newest))
     newest = object
     if versions.count > limit {
       versions.removeFirst()

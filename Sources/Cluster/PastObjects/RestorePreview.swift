@@ -1,7 +1,9 @@
 import Diagnostics
 import KubeAPI
 import KubeSchema
+import LocalVolumeRules
 import SnapshotStorage
+import StoreMember
 
 /// Says what a restore does to a cluster. Pure.
 public struct RestorePreview {
@@ -46,10 +48,13 @@ public struct RestorePreview {
       return [cluster, "IT REPLACES ANOTHER CLUSTER: \(present.identity ?? "one without an id"), \(state)."]
     }
     guard present.revision > restored.revision else { return [cluster, "It replaces this cluster's store \(state)."] }
-    var lead: String = "\(present.revision - restored.revision) revisions"
+    var leads: [String] = []
     if let (new, old) = present.time.flatMap({ new in restored.time.map { (new, $0) } }), new > old {
-      lead = humanDuration(.microseconds(new - old)) + " and " + lead
+      leads.append(humanDuration(.microseconds(new - old)))
     }
+    let revisions: Int64 = present.revision - restored.revision
+    leads.append(revisions < RevisionBump.step / 2 ? "\(revisions) revisions" : "an earlier restore")
+    let lead: String = leads.joined(separator: " and ")
     return [cluster, "It replaces this cluster's store \(state), which is newer by \(lead)."]
   }
 
@@ -95,10 +100,20 @@ public struct RestorePreview {
         && (restored.tokens.contains(key) || Self.granting.contains(ObjectKeyName(key)?.resource ?? ""))
     }
     add("these have since been deleted or changed, and grant their former access again", revived)
-    let volumes: [String] = later.revisions.keys.filter {
-      $0.hasPrefix(PastState.volumesPrefix) && restored.revisions[$0] == nil
+    func add(_ text: String, volumes: some Collection<VolumeView>) {
+      let names: [String] = volumes.map { volume in
+        let claim: String? = volume.claim["name"].string.map { "\(volume.claim["namespace"].string ?? "")/\($0)" }
+        return claim.map { "\($0) (\(volume.name)\(volume.trashNode.map { " on " + $0 } ?? ""))" } ?? volume.name
+      }
+      if !names.isEmpty { found.append("\(text): \(Self.list(names))") }
     }
-    add("these were made later; their data stays, and 'martlet undelete' binds them again", volumes)
+    add(
+      "these claims' volumes were made later; their data stays, and 'martlet undelete pvc NAME -n NAMESPACE' puts it back",
+      volumes: later.volumes.filter { restored.volumes[$0.key] == nil }.values)
+    let erased: [VolumeView] = restored.volumes.filter { later.volumes[$0.key] == nil }.values.filter { volume in
+      volume.trashNode.flatMap { later.nodes[$0] }.flatMap { VolumeInventory.hasDirectory(of: volume, on: $0) } == false
+    }
+    add("THE DATA OF THESE CLAIMS IS GONE, so their pods will wait until you delete the claims", volumes: erased)
     return found
   }
 }

@@ -1,6 +1,7 @@
 import KubeAPI
 import LocalVolumeRules
 import Primitives
+import SnapshotStorage
 
 // Compares the deleted objects with the running cluster.
 
@@ -19,7 +20,7 @@ extension Undeletion {
     }
     var candidates: [UndeletePlan.Candidate] = []
     var states: [String: UndeletePlan.Volume] = [:]
-    var existing: Int = 0
+    var (existing, hints): (Int, [String]) = (0, [])
     let deadline: ContinuousClock.Instant = .now + Self.releaseTimeout
     for (key, (object, isNamed)) in found.sorted(by: { $0.key < $1.key }) {
       if let now = try await present(key) {
@@ -27,16 +28,41 @@ extension Undeletion {
         let matters: Bool = isNamed || object.isKind("PersistentVolumeClaim")
         if matters, AnyObjectView(now).isBeingDeleted { throw Self.isUnderWay(now) }
         existing += 1
+        hints += otherVolumes(of: object, at: key, beside: now, exists: true)
         continue
       }
+      hints += otherVolumes(of: object, at: key, beside: object, exists: false)
       candidates.append(UndeletePlan.Candidate(object: object, isNamed: isNamed))
       if object.isKind("PersistentVolumeClaim"), let name = object["spec"]["volumeName"].string {
         states[name] = try await volume(name, of: AnyObjectView(object).uid, present, until: deadline)
       }
     }
     var plan: UndeletePlan = UndeletePlan(candidates, volumes: states)
-    plan.notes = notes + plan.notes + (existing == 0 ? [] : ["Left out, since they exist now: \(existing)."])
+    plan.notes = notes + plan.notes + hints + (existing == 0 ? [] : ["Left out, since they exist now: \(existing)."])
     return plan
+  }
+
+  /// Points to the data of a claim that was made again, empty, after a deletion.
+  ///
+  /// - Parameter current: the claim as it exists, or as the manifests will make it.
+  private func otherVolumes(of claim: Value, at key: String, beside current: Value, exists: Bool) -> [String] {
+    guard claim.isKind("PersistentVolumeClaim") else { return [] }
+    let view: AnyObjectView = AnyObjectView(claim)
+    var seen: Set<String?> = [current["spec"]["volumeName"].string, nil]
+    let deletions: [Deletions.Deletion] = (claimDeletions[key] ?? []).reversed()
+    let earlier: [(volume: String?, command: String)] =
+      deletions.map { deletion in
+        let time: String = deletion.time.map { " (deleted at \(TypedTime.text($0)))" } ?? ""
+        return (
+          deletion.object["spec"]["volumeName"].string,
+          "'martlet undelete pvc \(view.name) -n \(view.namespace) --revision \(deletion.revision - 1)'\(time)"
+        )
+      } + [(claim["spec"]["volumeName"].string, "this command again")]
+    let step: String =
+      exists ? "scale its workload to 0, delete the claim, and" : "leave the claim and its workload out at first, and"
+    return earlier.filter { seen.insert($0.volume).inserted }.map {
+      "\(claim.title) HAD ANOTHER VOLUME BEFORE, \($0.volume ?? ""). To get that data, \(step) run \($0.command)."
+    }
   }
 
   private static func isUnderWay(_ object: Value) -> StartFailure {

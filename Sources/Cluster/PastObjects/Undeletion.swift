@@ -21,6 +21,8 @@ public struct Undeletion: Sendable {
 
     private var alive: [String: Value] = [:]
     private(set) var last: [String: Deletion] = [:]
+    /// The newest deletions of each claim that had a volume, oldest first.
+    private(set) var claims: [String: [Deletion]] = [:]
 
     mutating func add(_ change: ClusterPast.Change) {
       if let object = change.object, !AnyObjectView(object).isBeingDeleted {
@@ -29,6 +31,10 @@ public struct Undeletion: Sendable {
         last[change.key] = Deletion(
           past: PastObject(key: change.key, object: object), revision: change.revision, time: change.time,
           isExact: change.isExact)
+        guard object.isKind("PersistentVolumeClaim"), !object["spec"]["volumeName"].isEmpty,
+          let deletion = last[change.key]
+        else { return }
+        claims[change.key] = claims[change.key, default: []].suffix(3) + [deletion]
       }
     }
 
@@ -52,6 +58,8 @@ public struct Undeletion: Sendable {
   /// PersistentVolumes, by their keys.
   private(set) var volumes: [String: Value] = [:]
   private(set) var notes: [String] = []
+  /// See `Deletions.claims`.
+  private(set) var claimDeletions: [String: [Deletions.Deletion]] = [:]
 
   /// The objects that a query selects in a past state, with those that they contained or owned.
   public init(_ query: ObjectQuery, in state: PastState) throws {
@@ -79,6 +87,7 @@ public struct Undeletion: Sendable {
     (deletions, notes) = try await past.reduce(Self.prefixes(for: selections), in: archive, into: Deletions()) {
       $0.add($1)
     }
+    claimDeletions = deletions.claims
     var earliest: Int64 = .max
     for (key, deletion) in deletions.last.sorted(by: { $0.key < $1.key }) {
       let object: Value = deletion.object
@@ -139,7 +148,7 @@ public struct Undeletion: Sendable {
     }
     let own: Int = added.count { AnyObjectView($0.object).controller == nil }
     if own > 0 {
-      notes.append("Also looked at: \(own) objects that were deleted in the minute before \(container.title).")
+      notes.append("Also looked at, since they were deleted in the minute before \(container.title): \(own).")
     }
   }
 

@@ -1,3 +1,5 @@
+import ClusterPlan
+import ClusterSettings
 import KubeAPI
 import KubeClient
 import Machines
@@ -5,13 +7,25 @@ import Primitives
 
 /// Writes the other machines' API servers into the ``ServerFile``: the endpoints of the Service `kubernetes`.
 struct APIServerSurvey: Sendable {
+  /// The cluster's settings are read less often, since that is a linearizable read.
+  private static let roundsPerSetting: Int = 5
+
   let api: APIClient
   let shape: ClusterShape
 
-  func start(every interval: Duration) -> Task<Void, any Error> {
+  /// - Parameter published: gets the cluster's network, on a control-plane machine.
+  func start(every interval: Duration, published: @escaping @Sendable (ClusterNetwork) -> Void) -> Task<Void, any Error>
+  {
     Task {
-      while true {
+      var isNamed: Bool = false
+      for round in 0... {
         await note()
+        if !isNamed { isNamed = await FounderName.publish(of: shape.directory, by: api) }
+        if round % Self.roundsPerSetting == 0, !shape.isWorker,
+          let network = try? await NetworkSetting().read(from: PublicSettings(api))
+        {
+          published(network)
+        }
         try await Task.sleep(for: interval)
       }
     }

@@ -81,6 +81,8 @@ extension ClusterShape {
       arguments += ["--kubelet-preferred-address-types", "ExternalIP,InternalIP,Hostname"]
     }
     arguments += (addresses + options.externalAddresses).flatMap { ["--certificate-host", "\($0)"] }
+    if let virtualIP { arguments += ["--kubeconfig-host", "\(virtualIP)"] }
+    if let domain = network.domain { arguments += ["--certificate-host", "kubernetes.default.svc.\(domain)"] }
     // Pods' new connections go to the other machines before this one's port closes.
     if sharesStore { arguments += ["--shutdown-delay-duration", "1s"] }
     if let bridge { arguments += ["--certificate-host", "\(bridge.address)"] }
@@ -138,6 +140,7 @@ extension ClusterShape {
     [part] + clientFlags(node) + [
       "--handover-socket", "\(part)-\(node.slot ?? 0).sock",
     ] + (part == "dns" && network.usesCNI ? ["--address", "\(network.services[0].first)"] : [])
+      + (network.domain.map { ["--cluster-domain=\($0)"] } ?? [])
   }
 
   /// The ports that no Service may take over. The third store member's ports lie in the NodePort range.

@@ -95,6 +95,8 @@ public struct ClusterShape: Sendable {
     options.externalAddresses.first { $0.isV6 == address.isV6 && $0 != address && !isWorker && isReachable }
   }
   var network: ClusterNetwork { state.network ?? .standard }
+  /// Nil on a worker.
+  var virtualIP: IPAddress? { isWorker ? nil : network.virtualIP }
   var kubeletPort: Int { options.value(of: "--port", for: "node").flatMap { Int($0) } ?? options.nodePort }
   var endpoints: String { options.foreignStore ?? members.map(\.clientURL).joined(separator: ",") }
 

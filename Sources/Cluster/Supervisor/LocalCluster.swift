@@ -7,6 +7,7 @@ import Logging
 import Machines
 import NodeNetwork
 import Primitives
+import Synchronization
 
 /// One run of a machine's parts, at one address. Pods and the lasting processes stay after it; ending them is
 /// ``Teardown``'s job.
@@ -16,6 +17,13 @@ struct LocalCluster {
     static let poll: Duration = .milliseconds(100)
     /// How often the machine's address, the store's members and the API servers are read.
     static let survey: Duration = .seconds(2)
+    /// Machines restart for a changed setting so far apart, so that the store keeps its quorum.
+    static let turn: Duration = .seconds(20)
+  }
+
+  /// The cluster's network while this machine has yet to follow it.
+  private final class NetworkChange: Sendable {
+    let found: Mutex<(network: ClusterNetwork, since: ContinuousClock.Instant)?> = Mutex(nil)
   }
 
   let shape: ClusterShape
@@ -24,6 +32,7 @@ struct LocalCluster {
   private let api: APIAccess
   private let store: StoreMembers
   private let keys: KeyOrders
+  private let virtualAddress: VirtualAddress
 
   var state: MachineState { store.state }
 
@@ -36,19 +45,21 @@ struct LocalCluster {
     processes.obstacles = { await shape.obstacles() }
     api = APIAccess(shape)
     keys = KeyOrders(shape: shape)
+    virtualAddress = VirtualAddress(shape: shape, processes: processes, access: api)
     store = StoreMembers(shape: shape, processes: processes)
   }
 
   /// In the order of their start.
   private func parts() -> [any Part] {
     let networks = NodeNetworks(shape: shape, processes: processes)
-    var parts: [any Part] = [networks]
+    var parts: [any Part] = [MemberIdentity(shape: shape, processes: processes), virtualAddress, networks]
     if !shape.isWorker {
       parts.append(store)
       parts.append(keys)
       parts.append(APIServers(shape: shape, processes: processes, access: api))
       parts.append(ControlLoops(shape: shape, processes: processes, access: api))
     }
+    parts.append(NodeIdentity(shape: shape, processes: processes, access: api))
     parts.append(IngressSockets(shape: shape))
     if !shape.nodes.isEmpty { parts.append(Nodes(shape: shape, processes: processes, access: api, networks: networks)) }
     return parts
@@ -62,7 +73,11 @@ struct LocalCluster {
       let problems = await networkProblems()
       await greet(after: .now - began, problems: problems)
       Readiness.notify("READY=1")
-      defer { say("stopping") }
+      defer {
+        say("stopping")
+        // Another machine takes the address while this one still serves.
+        virtualAddress.stop()
+      }
       return try await supervise()
     }
   }
@@ -93,7 +108,12 @@ struct LocalCluster {
     let isFixed = shape.options.address(isV6: shape.address.isV6) != nil
     var address = AddressPlan(using: shape.address, isFixed: isFixed, among: MachineNetwork.survey(for: state))
     // In a task of its own: an API server that doesn't answer must not delay a restart.
-    let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey)
+    let change: NetworkChange = NetworkChange()
+    let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey) { [shape] network in
+      change.found.withLock {
+        $0 = shape.network.following(network) == shape.network ? nil : (network, $0?.since ?? .now)
+      }
+    }
     defer { servers.cancel() }
     let wakeups = Wakeups()
     signals.onRaise(wakeups.wake)
@@ -114,6 +134,11 @@ struct LocalCluster {
         }
         await store.noteMembers()
         try await keys.follow()
+        if let (network, since) = change.found.withLock({ $0 }), network.ranges == shape.network.ranges,
+          .now - since >= Limits.turn * (state.store?.peers.count { $0 < shape.storeURL ?? "" } ?? 0)
+        {
+          try shape.adopt(network)
+        }
         processes.tidy()
         StartReserve(dataDirectory: shape.directory).replenish()
         nextSurvey = .now + Limits.survey

@@ -12,7 +12,7 @@ import Primitives
 /// The main loop of `martlet up`: joins a cluster if asked to, runs the parts, and restarts them when the machine's
 /// address changes.
 public final class MachineSupervisor {
-  private let options: UpOptions
+  private var options: UpOptions
   private let signals: StopSignals
   private let runDirectory: RunDirectory
   /// Whether the first node has a network namespace; decided once.
@@ -55,7 +55,8 @@ public final class MachineSupervisor {
       if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
     } catch is CancellationError {
       say("stopped before this machine was ready")
-    } catch is Reconfigured {
+    } catch let change as Reconfigured {
+      if change.hasFollowedCluster { options.virtualIPSetting = nil }
       return (.reconfigured, nil)
     } catch is MachineRemoved {
       return (.removed, StartFailure("this machine was removed from the cluster. \(MachineRemoved.hint)"))
@@ -122,6 +123,7 @@ public final class MachineSupervisor {
   private func nextShape() async throws -> ClusterShape {
     var state = try MachineState(directory: options.directory)
     try SupervisorPlan.checkStart(state)
+    try CopyMark.check(in: options.directory)
     if state.workerOf == nil { warnOfLostKeys() }
     if options.nodeCount > 0 {
       // A remembered name may be invalid: an earlier release took any host name.
@@ -135,7 +137,7 @@ public final class MachineSupervisor {
     let bridgeName = ClusterShape.bridgeName(directory: options.directory)
     let used = options.usedNetworks.filter { $0.interface != bridgeName }
     let network = try decideNetwork(state, among: used)
-    state.network = network
+    (state.network, state.restoredNodeRanges) = (network, nil)
     let isIsolated = self.isIsolated ?? decideIsolation()
     self.isIsolated = isIsolated
     let hasJoined = state.workerOf != nil || state.store?.initialCluster != nil
@@ -146,7 +148,11 @@ public final class MachineSupervisor {
       bridge = ClusterBridge(name: bridgeName, blocks: blocks)
       state.subnet = blocks.flagValue
     }
+    let lastAddress: String? = state.address
     var address = try await findAddress(&state, isIsolated: isIsolated)
+    if state.workerOf != nil || options.foreignStore != nil, lastAddress != nil, lastAddress != state.address {
+      state.hasMoved = true
+    }
     var second = MachineNetwork.secondAddress(beside: address, state: state, given: options.addresses)
     // Pods reach the API server by the machine's address.
     if address.isLoopback, let bridge {
@@ -156,7 +162,9 @@ public final class MachineSupervisor {
     let shape = ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
     try Preflight.check(shape)
     (state.apiServerURL, state.storeURL) = (shape.apiServerURL, shape.storeURL)
-    state.externalURL = shape.externalAPIAddress.map { "https://\($0.urlHost):\(options.apiPorts[0])" }
+    state.externalURL = (shape.externalAPIAddress ?? shape.virtualIP).map {
+      "https://\($0.urlHost):\(options.apiPorts[0])"
+    }
     try state.save(directory: options.directory)
     return ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
   }
@@ -170,7 +178,11 @@ public final class MachineSupervisor {
       let used = options.nodeCount > 0 ? used : options.networks(foreignTo: .standard)
       network = try plan.found(families: families, among: used, random: .random(in: 0 ... .max))
     } else {
-      network = try plan.resume(state.network ?? .standard)
+      var recorded: ClusterNetwork = state.network ?? .standard
+      if let ranges = state.restoredNodeRanges {
+        recorded = try plan.correcting(recorded, nodeRanges: ranges.commaSeparated.compactMap { CIDR($0) })
+      }
+      network = try plan.resume(recorded)
       // Only warn: the cluster's applications may matter more than a colliding network that appeared later.
       for collision in plan.collisions(of: network, with: options.networks(foreignTo: network))
       where options.nodeCount > 0 {

@@ -55,6 +55,9 @@ extension Preflight {
       try NodeName.check(node.name, origin: "the name")
     }
     try checkFounders(of: shape)
+    if shape.options.virtualIPSetting != nil, let problem = VirtualAddress.problem(of: shape) {
+      throw StartFailure(problem)
+    }
     if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }
     for node in shape.nodes { mkdir(node.directory, 0o755) }
     // A single node keeps its images in `node/images`, where `--image-dir` in users' scripts points.

@@ -50,7 +50,7 @@ struct DownCommand: AsyncParsableCommand {
     return [
       "This stops all pods of this machine, and destroys in \(directory):",
       line("\(store), and the cluster's keys", [directory + "/store"]),
-      line("the data of \(volumes.count) volumes", volumes), line("\(trash.count) volumes in the trash", trash),
+      line("the data of all volumes, \(volumes.count) in number", volumes), line("the volumes in the trash", trash),
       line("the snapshots and the archive of changes", [directory + "/snapshots"]), "  images, logs and credentials",
     ].compactMap(\.self)
   }

@@ -21,16 +21,17 @@ struct ServiceCommand: ParsableCommand {
       where getenv(name.uppercased()) == nil && getenv(name.lowercased()) == nil {
         setenv(name, value, 0)
       }
+      // The wait must end at SIGTERM, and the new program inherits the mask. A pool's threads block all signals.
+      var none = sigset_t()
+      sigemptyset(&none)
+      pthread_sigmask(SIG_SETMASK, &none, nil)
+      try ServiceDisk.wait(for: settings.dataDirectory)
       // Most command lines have no relative path, and must start even if the working directory is gone. But with a
       // relative data directory, that would start an empty cluster somewhere else.
       let directory = settings.workingDirectory ?? "/"
       if chdir(directory) != 0, settings.hasRelativeDataDirectory {
         throw StartFailure("cannot access \(settings.dataDirectory): \(errorText(errno))")
       }
-      // The new program inherits the mask of this thread, and a pool's threads block all signals.
-      var none = sigset_t()
-      sigemptyset(&none)
-      pthread_sigmask(SIG_SETMASK, &none, nil)
       // Every user can read a process's arguments.
       let (arguments, secrets) = JoinCredential.extract(from: settings.arguments)
       for (credential, value) in secrets { setenv(credential.variable, value, 1) }

@@ -24,7 +24,11 @@ struct TrashCommand: ParsableCommand {
 
     func run() throws {
       let items: [Item] = try items(dataDir)
-      if items.isEmpty { printError("The trash is empty.") } else { print(table(of: items).joined(separator: "\n")) }
+      if items.isEmpty {
+        printError("This machine's trash is empty; 'martlet status' shows that of all nodes.")
+      } else {
+        print(table(of: items).joined(separator: "\n"))
+      }
     }
   }
 
@@ -49,8 +53,14 @@ struct TrashCommand: ParsableCommand {
       if let name = names.first(where: { name in name.isEmpty || !all.contains { isNamed($0, name) } }) {
         throw StartFailure("this machine's trash has no volume or claim '\(name)'; nothing was erased")
       }
+      if let name = names.first(where: { name in all.count { isNamed($0, name) } > 1 }) {
+        throw StartFailure(
+          "the trash has several volumes of '\(name)': name those to erase, as 'martlet trash' lists them")
+      }
       let chosen: [Item] = all.filter { item in names.isEmpty || names.contains { isNamed(item, $0) } }
-      guard !chosen.isEmpty else { return printError("The trash is empty.") }
+      guard !chosen.isEmpty else {
+        return printError("This machine's trash is empty; 'martlet status' shows that of all nodes.")
+      }
       if !yes { try Confirmation.ask { ["This erases:"] + table(of: chosen) } }
       for (trash, entry) in chosen {
         do {

@@ -51,6 +51,10 @@ struct UpCommand: AsyncParsableCommand {
       "How long after the last machine's upgrade you can go back (default: 72h).", valueName: "duration"))
   var upgradeHold: String?
 
+  @Option(
+    help: ArgumentHelp("Mode of the administrator's kubeconfig, such as 0644 (default: 0600).", valueName: "mode"))
+  var writeKubeconfigMode: String?
+
   /// What `martlet node --supervise` passes on to its agent.
   @Option(parsing: .unconditionalSingleValue, help: .hidden)
   var nodeArgument: [String] = []
@@ -59,6 +63,7 @@ struct UpCommand: AsyncParsableCommand {
   @OptionGroup var logFormat: LogFormatOption
   @OptionGroup(title: "Node") var node: RegistrationFlags
   @OptionGroup(title: "Network") var network: NodeNetworkFlags
+  @OptionGroup(title: "Cluster-wide (set on one control-plane machine)") var shared: SharedFlags
   @OptionGroup(title: "DNS") var upstream: ResolverFlags
   @OptionGroup(title: "Joining a cluster") var join: JoinFlags
   @OptionGroup(title: "Snapshots") var snapshots: SnapshotScheduleFlags
@@ -76,6 +81,7 @@ struct UpCommand: AsyncParsableCommand {
     }
     try snapshots.checkFiles()
     try Preflight.checkMachine(options)
+    ServiceDisk.noteStart()
     Readiness.keepNotificationsOwn()
     try await MachineSupervisor(options, signals: StopSignals()).run()
   }

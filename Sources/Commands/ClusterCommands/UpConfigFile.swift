@@ -13,6 +13,12 @@ struct UpConfigFile {
     ["token", "token-file"], ["certificate-key", "certificate-key-file"],
   ]
 
+  /// The options whose one value is a list with commas.
+  private static let joined: Set<String> = [
+    "cluster-cidr", "service-cidr", "node-ip", "advertise-address", "node-external-ip", "api-port", "store-ports",
+    "store-endpoints", "system-reserved", "kube-reserved",
+  ]
+
   /// Each key with the arguments that it stands for.
   private var settings: [(key: String, arguments: [String])] = []
 
@@ -28,19 +34,55 @@ struct UpConfigFile {
     guard document.isNull || document.object != nil else {
       throw UsageFailure("\(path) must be a mapping of flags to values, such as 'max-pods: 200'")
     }
-    let flags: [String: FlagValue] = UpCommand.declaredFlags
+    let (flags, single): ([String: FlagValue], Set<String>) = (UpCommand.declaredFlags, UpCommand.singleOptions)
+    var problems: [String] = []
     for member in document.members {
       do {
-        let arguments: [String] = try Self.arguments(member.key, member.value, isSwitch: flags[member.key] == .nothing)
+        if let translated = try K3sKeys.arguments(member.key, member.value) {
+          settings += translated.map { (member.key == "server" ? "join" : member.key, [$0]) }
+          continue
+        }
+        var value: Value = member.value
+        if value.elements.count > 1, Self.joined.contains(member.key) {
+          value = Value(try Self.texts(value).joined(separator: ","))
+        } else if value.elements.count > 1, single.contains(member.key) {
+          throw UsageFailure("this flag takes one value, not a list")
+        }
+        let arguments: [String] = try Self.arguments(member.key, value, isSwitch: flags[member.key] == .nothing)
         // A key without a value is parsed too, so that no misspelled key goes unnoticed.
         if flags[member.key] == nil || !arguments.isEmpty {
-          _ = try UpCommand.parse(arguments.isEmpty ? ["--" + member.key, ""] : arguments)
+          try Self.check(arguments.isEmpty ? ["--" + member.key, ""] : arguments)
         }
         settings.append((member.key, arguments))
       } catch {
-        let problem: String = (error as? UsageFailure)?.description ?? UpCommand.message(for: error)
-        throw UsageFailure("\(path), key \(TextFile.quotedKey(member.key)): \(problem)").caused(by: error)
+        problems.append("key \(TextFile.quotedKey(member.key)): \(error)")
       }
+    }
+    guard !problems.isEmpty else { return }
+    throw UsageFailure(
+      problems.count == 1 ? "\(path), \(problems[0])" : (["\(path):"] + problems).joined(separator: "\n  "))
+  }
+
+  /// Checks one key's name and value. The rules that concern several flags are left to the whole command line.
+  private static func check(_ arguments: [String]) throws {
+    do { _ = try UpCommand.parse(arguments) } catch {
+      let message: String = UpCommand.message(for: error)
+      if ["Unknown option", "The value", "Missing value", "The option"].contains(where: message.hasPrefix) {
+        throw UsageFailure(message).caused(by: error)
+      }
+    }
+  }
+
+  static func isOn(_ value: Value) throws -> Bool {
+    if ["true", "yes", "on"].contains(value.string?.lowercased()) { return true }
+    if ["false", "no", "off"].contains(value.string?.lowercased()) { return false }
+    throw UsageFailure("the value must be true or false")
+  }
+
+  static func texts(_ value: Value) throws -> [String] {
+    try (value.array ?? (value.isNull ? [] : [value])).map { item in
+      guard let text = item.string else { throw UsageFailure("the value must be a text, or a list of texts") }
+      return text
     }
   }
 
@@ -49,15 +91,8 @@ struct UpConfigFile {
       throw UsageFailure("give this flag on the command line")
     }
     guard key.first != "-", !key.contains("=") else { throw UsageFailure("write a flag's name without dashes") }
-    if isSwitch {
-      if ["true", "yes", "on"].contains(value.string?.lowercased()) { return ["--" + key] }
-      if ["false", "no", "off"].contains(value.string?.lowercased()) { return [] }
-      throw UsageFailure("the value must be true or false")
-    }
-    return try (value.array ?? (value.isNull ? [] : [value])).flatMap { item -> [String] in
-      guard let text = item.string else { throw UsageFailure("the value must be a text, or a list of texts") }
-      return text.isEmpty ? ["--" + key, ""] : ["--\(key)=\(text)"]
-    }
+    if isSwitch { return try isOn(value) ? ["--" + key] : [] }
+    return try texts(value).flatMap { $0.isEmpty ? ["--" + key, ""] : ["--\(key)=\($0)"] }
   }
 
   func arguments(of key: String) -> [String] { settings.first { $0.key == key }?.arguments ?? [] }

@@ -20,6 +20,12 @@ extension UpOptions {
     archiveFlags = flags.snapshots.archiveFlags(dataDirectory: directory)
     var extra = try Self.flagsByPart(flags.extraConfig)
     extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
+    extra["node", default: []] += try flags.shared.nodeArguments()
+    virtualIPSetting = try flags.shared.virtualIPSetting()
+    if let mode = flags.writeKubeconfigMode {
+      _ = try KubeconfigMode.parse(mode)
+      extra["apiserver", default: []].append("--write-kubeconfig-mode=\(mode)")
+    }
     if let hold = flags.upgradeHold {
       _ = try UpgradeStatus.hold(hold)
       extra["store", default: []].append("--upgrade-hold=\(hold)")
@@ -45,6 +51,9 @@ extension UpOptions {
     let isWorker = join.map { !$0.isControlPlane } ?? ((try? MachineState(directory: directory))?.workerOf != nil)
     if isWorker, flags.snapshots.s3.etcdS3 {
       throw UsageFailure("--etcd-s3 has no effect on a worker: give it on the control-plane machines")
+    }
+    if isWorker, virtualIPSetting != nil {
+      throw UsageFailure("--virtual-ip has no effect on a worker: give it on a control-plane machine")
     }
     for word in try flags.access.arguments(isWorker: isWorker) { extra["apiserver", default: []].append(word) }
     if let version: KubernetesVersion = try flags.emulation.version() {

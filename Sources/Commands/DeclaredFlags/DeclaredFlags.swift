@@ -17,6 +17,11 @@ extension ParsableArguments {
     Self().declarations.reduce(into: [:]) { $0.merge($1.wrapper.flags(named: $1.name)) { $1 } }
   }
 
+  /// The options that take one value, of which the parser keeps the last.
+  public static var singleOptions: Set<String> {
+    Set(Self().declarations.flatMap { $0.wrapper.singleOptions(named: $0.name) })
+  }
+
   /// The values of this group's own options, by name. Options without a value are left out.
   public var given: [String: [String]] {
     Dictionary(uniqueKeysWithValues: declarations.map { ($0.name, $0.wrapper.values) }).filter { !$0.value.isEmpty }
@@ -42,12 +47,15 @@ extension ParsableArguments {
 
 private protocol FlagDeclaration {
   func flags(named name: String) -> [String: FlagValue]
+  func singleOptions(named name: String) -> [String]
   /// Only after parsing.
   var values: [String] { get }
   func shown(as name: String) -> [String: String]
 }
 
 extension Option: FlagDeclaration {
+  fileprivate func singleOptions(named name: String) -> [String] { "\(Value.self)".hasPrefix("Array<") ? [] : [name] }
+
   fileprivate func flags(named name: String) -> [String: FlagValue] {
     [name: Value.self == Bool.self ? .boolean : "\(Value.self)".contains("Int") ? .number : .text]
   }
@@ -62,12 +70,14 @@ extension Option: FlagDeclaration {
 }
 
 extension Flag: FlagDeclaration {
+  fileprivate func singleOptions(named name: String) -> [String] { [] }
   fileprivate func flags(named name: String) -> [String: FlagValue] { [name: .nothing] }
   fileprivate func shown(as name: String) -> [String: String] { [name: "\(wrappedValue)"] }
   fileprivate var values: [String] { preconditionFailure("a group that is passed on can hold only options") }
 }
 
 extension OptionGroup: FlagDeclaration {
+  fileprivate func singleOptions(named name: String) -> [String] { Array(Value.singleOptions) }
   fileprivate func flags(named name: String) -> [String: FlagValue] { Value.declaredFlags }
   fileprivate func shown(as name: String) -> [String: String] { wrappedValue.shownValues }
   fileprivate var values: [String] { [] }

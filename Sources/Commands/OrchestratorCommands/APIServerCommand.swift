@@ -76,6 +76,12 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Additional name or address for the certificate; may be repeated.")
   var certificateHost: [String] = []
 
+  @Option(help: "Host in the administrator's kubeconfig (default: the advertised address).")
+  var kubeconfigHost: String?
+
+  @Option(help: "Mode of the administrator's kubeconfig.")
+  var writeKubeconfigMode: String = "0600"
+
   @Option(help: "CIDR for Service cluster IPs, or one of each family; the first address is the kubernetes Service's.")
   var serviceClusterIpRange = "10.96.0.0/12"
 
@@ -205,7 +211,8 @@ struct APIServerCommand: AsyncParsableCommand {
     configuration.bindAddress = bindAddress ?? (directory == nil ? everywhere : "127.0.0.1")
     configuration.port = securePort
     configuration.advertiseAddress = advertiseAddress
-    configuration.extraHosts = certificateHost
+    configuration.extraHosts = certificateHost + [kubeconfigHost].compactMap(\.self)
+    configuration.administrator = (kubeconfigHost, try KubeconfigMode.parse(writeKubeconfigMode))
     _ = try CIDR.pools(serviceClusterIpRange, flag: "--service-cluster-ip-range", example: "10.96.0.0/12")
     configuration.serviceRange = serviceClusterIpRange
     let ports = serviceNodePortRange.split(separator: "-").compactMap { Int64($0) }

@@ -44,12 +44,18 @@ import Testing
       "cronjobs/n/ran": cronJob(last: "2027-01-01T00:00:00Z"), "secrets/n/revoked": token,
       "namespaces/shop": ["metadata": ["deletionTimestamp": "2027-01-01T00:00:00Z"]],
     ]
-    let now: [String: Value] = ["cronjobs/n/ran": cronJob(last: "2027-01-02T00:00:00Z"), "persistentvolumes/v": [:]]
+    let now: [String: Value] = [
+      "cronjobs/n/ran": cronJob(last: "2027-01-02T00:00:00Z"),
+      "persistentvolumes/v": [
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": ["name": "v"],
+        "spec": ["claimRef": ["namespace": "n", "name": "late"]],
+      ],
+    ]
     let preview = RestorePreview(
       restoring: outline(1, same.merging(past) { $1 }), over: outline(9, same.merging(now) { $1 }))
     #expect(
       preview.warnings.map { $0.split(separator: ": ").last } == [
-        "namespaces shop", "cronjobs n/ran", "secrets n/revoked", "persistentvolumes v",
+        "namespaces shop", "cronjobs n/ran", "secrets n/revoked", "n/late (v)",
       ])
   }
 }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import DeclaredFlags
 import Foundation
 import Machines
 import TestKit
@@ -31,10 +32,42 @@ import Testing
     ("max-pod: 1", "--max-pods"), ("max-pod:", "max-pod"), ("max-pods: many", "many"),
     ("keep-pods: maybe", "true or false"),
     ("node-label: {a: b}", "list"), ("- a", "mapping"), ("a: [", "line"), ("service: true", "command line"),
-    ("--max-pods: 1", "dashes"), ("max-pods: 1\nmax-pods: 2", "max-pods"),
+    ("--max-pods: 1", "dashes"), ("max-pods: 1\nmax-pods: 2", "max-pods"), ("max-pods: [1, 2]", "not a list"),
   ])
   func aFaultNamesTheFile(text: String, reason: String) {
     let message = String(describing: #expect(throws: (any Error).self) { try options(text) })
     #expect(message.contains("up.yaml") && message.contains(reason))
+  }
+
+  @Test func everyFlagWorksAsAKey() throws {
+    let folder = TestFolder()
+    let flags = UpCommand.declaredFlags.filter { !["config", "service"].contains($0.key) }
+    #expect(flags.count > 90)
+    for (name, kind) in flags {
+      let value = name == "logging-format" ? "json" : kind == .number || kind == .text ? "1" : "true"
+      try "\(name): \(value)".write(toFile: folder.path + "/up.yaml", atomically: false, encoding: .utf8)
+      let expected = [kind == .nothing ? "--\(name)" : "--\(name)=\(value)"]
+      #expect(try UpConfigFile(path: folder.path + "/up.yaml").arguments(of: name) == expected)
+    }
+  }
+
+  @Test func keysThatBelongTogetherAndListsOfRangesWork() throws {
+    let all = try options(
+      "etcd-s3: true\netcd-s3-bucket: backups\netcd-s3-unencrypted: true\ncluster-cidr: [10.42.0.0/16, 'fd00:42::/56']")
+    #expect(all.flags.clusterCidr == "10.42.0.0/16,fd00:42::/56")
+    #expect(all.snapshotFlags?.contains { $0.contains("backups") } == true)
+  }
+
+  @Test func k3sKeysAreTranslatedOrAllReportedAtOnce() throws {
+    let all = try options(
+      "cluster-init: true\nwrite-kubeconfig-mode: 0644\ndisable: [traefik, servicelb]\nkubelet-arg: [--max-pods=9]\n"
+        + "service-node-port-range: 80-9000\ndisable-network-policy: true")
+    #expect(all.flags.noIngress && all.flags.noNetworkPolicy && all.extra["node"] == ["--max-pods=9"])
+    #expect(all.extra["apiserver"] == ["--service-node-port-range=80-9000", "--write-kubeconfig-mode=0644"])
+    #expect(all.extra["controllers"] == ["--load-balancer=false"])
+    let error = #expect(throws: (any Error).self) {
+      try options("flannel-backend: none\ntoken: secret\ndisable: coredns")
+    }
+    #expect(["pod-network", "token create", "kube-dns"].allSatisfy(String(describing: error).contains))
   }
 }

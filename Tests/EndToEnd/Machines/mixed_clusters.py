@@ -1,10 +1,11 @@
 """Clusters of Martlet's parts and Kubernetes' own, on made machines. As root.
 
-    mixed_clusters.py real-node|real-control-plane|static-pod MARTLET KUBERNETES-PROGRAMS BUSYBOX-IMAGE
+    mixed_clusters.py real-node|real-control-plane|static-pod|move-in MARTLET KUBERNETES-PROGRAMS BUSYBOX-IMAGE
 
 real-node            a kubelet with containerd and kube-proxy joins `martlet up` by `kubeadm join`
 real-control-plane   `martlet node`, `proxy` and `dns` join a control plane that kubeadm has configured
 static-pod           a kubelet runs kubeadm's pod for etcd with the store's image
+move-in              `martlet up` takes over from kubeadm's control plane and etcd, under a running kubelet
 """
 
 import base64
@@ -27,6 +28,13 @@ from harness import CommandFailed, Machine, Process
 SCENARIO, MARTLET, PROGRAMS, IMAGE = sys.argv[1], *(Path(word).resolve() for word in sys.argv[2:])
 VERSION = "v1.34.3"
 STARTED = time.monotonic()
+KUBELET_SETTINGS = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
+    "failSwapOn": False, "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100,
+    "nodeStatusUpdateFrequency": "1s", "nodeLeaseDurationSeconds": 8}
+KUBELET = [
+    "kubelet", "--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf",
+    "--kubeconfig=/etc/kubernetes/kubelet.conf", "--config=/var/lib/kubelet/config.yaml"]
 
 
 def wait_until(what: str, condition):
@@ -195,6 +203,21 @@ def keep_kubelet_from_the_host(worker: Machine) -> None:
         worker.run(["sh", "-c", f"f=$(mktemp -p /run) && echo {value} >$f && mount --bind $f /proc/sys/{name}"])
 
 
+def join_kubelet(cluster: AdminClient, worker: Machine, token: str, pin: str) -> Process:
+    """The test machines have no systemd, so the kubelet is started here once kubeadm has written its files."""
+    worker.run(["ln", "-s", PROGRAMS / "kubelet", worker.programs])
+    worker.run(["rm", "-f", "/usr/bin/systemctl"])
+    worker.run(["sysctl", "net.ipv4.ip_forward=1"])
+    joining = worker.start(
+        [PROGRAMS / "kubeadm", "join", f"{cluster.control.address}:6443", "--token", token,
+         "--discovery-token-ca-cert-hash", pin, "--ignore-preflight-errors", "all"], log="kubeadm")
+    joining.wait_for_text("Starting the kubelet")
+    kubelet = worker.start(KUBELET, log="kubelet")
+    assert joining.wait() == 0, joining.text
+    wait_until("the node is ready", lambda: is_ready(cluster.get("/api/v1/nodes/worker")))
+    return kubelet
+
+
 def real_node(control: Machine, worker: Machine) -> None:
     data = control.disk / "data"
     up_command = [MARTLET, "up", "--no-node", "--data-dir", data, "--store-ports", "2379", "--emulated-version=1.34"]
@@ -205,30 +228,13 @@ def real_node(control: Machine, worker: Machine) -> None:
     cluster = AdminClient(control, data / "kubeconfig")
     configuration = control.disk / "kubeadm.yaml"
     configuration.write_text("\n---\n".join(map(json.dumps, [
-        {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "kubernetesVersion": VERSION},
-        {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "cgroupfs",
-         "failSwapOn": False, "evictionHard": {"nodefs.available": "0%"}, "imageGCHighThresholdPercent": 100,
-         "nodeStatusUpdateFrequency": "1s", "nodeLeaseDurationSeconds": 8}])))
+        {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "kubernetesVersion": VERSION}, KUBELET_SETTINGS])))
     kubeadm = [PROGRAMS / "kubeadm", "--kubeconfig", cluster.kubeconfig]
     control.run([*kubeadm, "init", "phase", "upload-config", "all", "--config", configuration])
     brief = control.run([*kubeadm, "token", "create", "--ttl", "5s"]).output[:6]
     join = control.run([MARTLET, "token", "create", "--kubeconfig", cluster.kubeconfig, "--print-join-command"]).output
     token, pin = (join.split()[join.split().index(flag) + 1] for flag in ("--token", "--ca-cert-hash"))
-
-    # The made machines have no systemd, so the kubelet is started here once kubeadm has written its files.
-    worker.run(["ln", "-s", PROGRAMS / "kubelet", worker.programs])
-    worker.run(["rm", "-f", "/usr/bin/systemctl"])
-    worker.run(["sysctl", "net.ipv4.ip_forward=1"])
-    joining = worker.start(
-        [PROGRAMS / "kubeadm", "join", f"{control.address}:6443", "--token", token,
-         "--discovery-token-ca-cert-hash", pin, "--ignore-preflight-errors", "all"], log="kubeadm")
-    joining.wait_for_text("Starting the kubelet")
-    command = [
-        "kubelet", "--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf",
-        "--kubeconfig=/etc/kubernetes/kubelet.conf", "--config=/var/lib/kubelet/config.yaml"]
-    kubelet = worker.start(command, log="kubelet")
-    assert joining.wait() == 0, joining.text
-    wait_until("the node is ready", lambda: is_ready(cluster.get("/api/v1/nodes/worker")))
+    kubelet = join_kubelet(cluster, worker, token, pin)
 
     proxy = worker.start(
         [PROGRAMS / "kube-proxy", "--kubeconfig", proxy_kubeconfig(cluster, data / "pki/ca.crt"), "--proxy-mode",
@@ -248,7 +254,7 @@ def real_node(control: Machine, worker: Machine) -> None:
     assert "failed to verify certificate" in (refusal := cluster.kubectl("logs web", check=False)), refusal
     kubelet.send(15)
     kubelet.wait()
-    worker.start([*command, "--rotate-server-certificates"], log="kubelet")
+    worker.start([*KUBELET, "--rotate-server-certificates"], log="kubelet")
     approve_serving_request(cluster)
     wait_until("the kubelet serves it", lambda: serves_signed_certificate(worker, data / "pki/ca.crt"))
     wait_until("the log is read again", lambda: has_log(cluster))
@@ -271,18 +277,18 @@ def proxy_kubeconfig(cluster: AdminClient, authority: Path) -> Path:
 # A real control plane
 
 
-def start_real_control_plane(control: Machine) -> AdminClient:
-    """Runs the commands of kubeadm's static pods, on Martlet's store."""
+def start_real_control_plane(control: Machine, store: tuple = (MARTLET, "store"), **settings: dict) -> AdminClient:
+    """Runs the commands of kubeadm's static pods. `settings` replace parts of its ClusterConfiguration."""
     configuration = control.disk / "kubeadm.yaml"
     configuration.write_text(json.dumps({
         "apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "kubernetesVersion": VERSION,
         "encryptionAlgorithm": "ECDSA-P256", "networking": {"podSubnet": "10.244.0.0/16"},
-        "etcd": {"external": {"endpoints": ["http://127.0.0.1:2379"]}}}))
+        "etcd": {"external": {"endpoints": ["http://127.0.0.1:2379"]}}} | settings))
 
     def phase(*words: str) -> None:
         control.run([PROGRAMS / "kubeadm", "init", "phase", *words, "--config", configuration])
 
-    control.start([MARTLET, "store", "--data-dir", "store"], log="store")
+    control.start([*store, "--data-dir", "store"], log="store")
     for name in ("certs", "kubeconfig", "control-plane"):
         phase(name, "all")
     etc = control.disk / "changes/etc/kubernetes"
@@ -333,6 +339,54 @@ def real_control_plane(control: Machine, worker: Machine) -> None:
     assert_never_refused(node, dns, proxy)
 
 
+def move_in(control: Machine, worker: Machine) -> None:
+    peers, data, keys = images.REPOSITORY / ".cache/peers", control.disk / "data", control.disk / "encryption.json"
+    provider = {"aescbc": {"keys": [{"name": "one", "secret": base64.b64encode(bytes(range(32))).decode()}]}}
+    keys.write_text(json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+                                "resources": [{"resources": ["secrets"], "providers": [provider]}]}))
+    cluster = start_real_control_plane(
+        control, (peers / "etcd",), networking={"podSubnet": "10.40.0.0/14", "serviceSubnet": "10.50.0.0/16"},
+        apiServer={"extraArgs": [{"name": "encryption-provider-config", "value": str(keys)}]}, encryptionAlgorithm="RSA-2048")
+    configuration = control.disk / "kubeadm.yaml"
+    configuration.write_text(f"{configuration.read_text()}\n---\n{json.dumps(KUBELET_SETTINGS)}")
+    for phase in "upload-config all", "addon kube-proxy":
+        control.run([PROGRAMS / "kubeadm", "init", "phase", *phase.split(), "--config", configuration])
+    *_, token, _, pin = control.run([PROGRAMS / "kubeadm", "token", "create", "--print-join-command"]).output.split()
+    keep_kubelet_from_the_host(worker)
+    start_containerd(worker, "10.40.0.0/24")
+    join_kubelet(cluster, worker, token, pin)
+    start_web(cluster)
+    cluster.kubectl("create secret generic login --from-literal=password=kept")
+    account = cluster.kubectl("create token default").strip()
+    container = cluster.get("/api/v1/namespaces/default/pods/web")["status"]["containerStatuses"][0]["containerID"]
+
+    control.run([peers / "etcdctl", "snapshot", "save", "etcd.snap"])
+    control.lose_power()
+    control.power_on()
+    checksum = ["sh", "-c", "tar -c --sort=name /etc/kubernetes etcd.snap | cksum"]
+    before = control.run(checksum).output
+    restore = [MARTLET, "snapshot", "restore", "etcd.snap", "--pki", "/etc/kubernetes/pki", "--data-dir", data]
+    assert "give --encryption-provider-config" in (refusal := control.run(restore, check=False)).errors, refusal
+    restore += ["--encryption-provider-config", keys]
+    said = control.run([*restore, "--dry-run"]).output
+    assert all(part in said for part in ("10.40.0.0/14", "10.50.0.0/16", "kube-system/kube-proxy")) and not data.exists(), said
+    control.run(restore)
+    control.start([MARTLET, "up", "--no-node", "--data-dir", data], log="up").wait_for_text("KUBECONFIG")
+    assert control.run(checksum).output == before
+
+    # The client still uses kubeadm's kubeconfig.
+    cluster.kubectl("delete daemonset -n kube-system kube-proxy")
+    assert cluster.get("/api/v1/namespaces/default/secrets/login")["data"] == {"password": "a2VwdA=="}
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": account}}
+    (control.disk / "review.json").write_text(json.dumps(review))
+    assert cluster.kubectl("create -f review.json --validate=false -o jsonpath={.status.authenticated}") == "true"
+    wait_until("the log is read", lambda: has_log(cluster))
+    cluster.kubectl("run later --image=busybox --image-pull-policy=Never -- sleep 600")
+    wait_until("the kubelet runs a later pod", lambda: is_ready(cluster.get("/api/v1/namespaces/default/pods/later")))
+    assert cluster.get("/api/v1/namespaces/default/pods/web")["status"]["containerStatuses"][0]["containerID"] == container
+    assert cluster.kubectl("create service clusterip later --tcp=80 -o jsonpath={.spec.clusterIP}").startswith("10.50.")
+
+
 def static_pod(control: Machine, _: Machine) -> None:
     keep_kubelet_from_the_host(control)
     start_containerd(control, "10.244.0.0/24")
@@ -371,7 +425,7 @@ def static_pod(control: Machine, _: Machine) -> None:
 harness.go_outside()
 with harness.Site() as site:
     try:
-        {"real-node": real_node, "real-control-plane": real_control_plane, "static-pod": static_pod}[SCENARIO](
+        {"real-node": real_node, "real-control-plane": real_control_plane, "static-pod": static_pod, "move-in": move_in}[SCENARIO](
             site.add("control"), site.add("worker"))
     except Exception:
         for machine in site.machines:

@@ -99,6 +99,11 @@ def service(name: str, namespace: str, app: str, port: int, **spec: object) -> O
     return manifest("Service", name, namespace, spec={"selector": {"app": app}, "ports": ports, **spec})
 
 
+def tls_secret(namespace: str) -> Object:
+    certificate, key = (file.read_text() for file in _certificate())
+    return manifest("Secret", "tls", namespace, type="kubernetes.io/tls", stringData={"tls.crt": certificate, "tls.key": key})
+
+
 def ledger(namespace: str) -> Object:
     spec = pod_spec("ledger")
     spec["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
@@ -164,7 +169,6 @@ class Shop:
         self.entries: list[str] = []
 
     def deploy(self, api: API) -> None:
-        certificate, key = (file.read_text() for file in _certificate())
         make_namespace(api, NAMESPACE)
         make_namespace(api, "strangers")
         stranger = _deployment("back", 1)
@@ -175,8 +179,7 @@ class Shop:
         stranger["spec"]["template"] = {"metadata": {"labels": {"app": "front"}}, "spec": pod_spec("back")}
         api.apply(
             *_policies(),
-            manifest("Secret", "tls", NAMESPACE, type="kubernetes.io/tls",
-                     stringData={"tls.crt": certificate, "tls.key": key}),
+            tls_secret(NAMESPACE),
             service("front", NAMESPACE, "front", 80),
             service("front-balancer", NAMESPACE, "front", BALANCER, type="LoadBalancer"),
             service("back", NAMESPACE, "back", 80),

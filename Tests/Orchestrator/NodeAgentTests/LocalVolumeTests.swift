@@ -143,4 +143,14 @@ import Testing
     try volumes.releaseReservations(of: pod("first"))
     try await volumes.prepare(pod("second"))
   }
+
+  @Test func `a volume follows its folder, but only from where that folder has been`() throws {
+    let (volume, moved) = (try released(), VolumeHomes(directory: folder.path + "/moved"))
+    try Disk.makeDirectories(moved.directory)
+    try moved.note()
+    #expect(try moved.path(of: volume) == folder.path + "/pvc-1")
+    try VolumeHomes(directory: folder.path).note()
+    try Disk.write(Disk.read(folder.path + "/.homes"), to: moved.directory + "/.homes")
+    #expect(try moved.path(of: volume) == moved.directory + "/pvc-1")
+  }
 }

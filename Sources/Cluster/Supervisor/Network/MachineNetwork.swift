@@ -44,8 +44,9 @@ public enum MachineNetwork {
 
   static func survey(for state: MachineState) -> AddressPlan.Addresses {
     let isV6 = state.network?.isV6 == true
+    let (virtual, routed) = (state.network?.virtualIP, routedAddress(toward: state.peerAddress, isV6: isV6))
     return AddressPlan.Addresses(
-      usable: usable(isV6: isV6).map(\.address), routed: routedAddress(toward: state.peerAddress, isV6: isV6))
+      usable: usable(isV6: isV6).map(\.address).filter { $0 != virtual }, routed: routed == virtual ? nil : routed)
   }
 
   /// A dual-stack node's address of the second family: the given one, the last one, one on the interface of `first`,

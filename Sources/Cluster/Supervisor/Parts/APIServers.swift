@@ -44,12 +44,7 @@ struct APIServers: Part {
     let network: ClusterNetwork = try await NetworkSetting().update(in: PublicSettings(access.client())) {
       shape.options.rangePlan(isWorker: false).applied(to: $0 ?? shape.network)
     }
-    guard network.ranges != shape.network.ranges else { return }
-    var state = try MachineState(directory: shape.directory)
-    state.network = network
-    try state.save(directory: shape.directory)
-    say("restarting with the cluster's stored ranges {ranges}", metadata: ["ranges": "\(network.ranges.flagValue)"])
-    throw Reconfigured()
+    try shape.adopt(network)
   }
 
   func stop() { processes.stop("apiserver") }
@@ -60,5 +55,24 @@ struct APIServers: Part {
       // Read each time: the file may be from an earlier run with another CA.
       await (try? access.make(shape.kubeconfig(index), ports: [port]).text("/readyz"))?.status == 200
     }
+  }
+}
+
+extension ClusterShape {
+  /// Saves what this machine must take from the cluster's network.
+  ///
+  /// - Throws: `Reconfigured`, if that is anything.
+  func adopt(_ cluster: ClusterNetwork) throws {
+    let next: ClusterNetwork = network.following(cluster)
+    guard next != network else { return }
+    var state: MachineState = try MachineState(directory: directory)
+    state.network = next
+    try state.save(directory: directory)
+    if next.ranges == network.ranges {
+      say("restarting with the cluster's virtual IP and DNS domain; pods keep running")
+    } else {
+      say("restarting with the cluster's stored ranges {ranges}", metadata: ["ranges": "\(next.ranges.flagValue)"])
+    }
+    throw Reconfigured(hasFollowedCluster: true)
   }
 }

@@ -46,7 +46,18 @@ final class StoreMembers: Part {
       try await processes.wait("the store's new address", url) { (try? await store.request(change)) != nil }
     }
     for member in shape.members {
-      try await processes.wait("store member \(member.name)", member.clientURL, while: isNeeded(member.name)) {
+      func cause() -> String? {
+        guard processes["store-\(member.name)"]?.logTail(lines: 20).contains("cluster ID mismatch") == true else {
+          return nil
+        }
+        return
+          "the other members have another store. If the cluster was restored, move store, pki and machine.json out of "
+          + "the data directory, and join again"
+      }
+      try await processes.wait(
+        "store member \(member.name)", member.clientURL, cause: cause, while: isNeeded(member.name)
+      ) {
+        if member.name != first.name, shape.sharesStore { await retireIfRemoved(member, askingAt: first) }
         guard plan.members.contains(member.name) else { return true }
         return await HTTPProbe.status(port: member.clientPort, path: "/health", within: StoreMembership.slowCall) == 200
       }
@@ -61,6 +72,14 @@ final class StoreMembers: Part {
       let store: StoreMembership? = try? StoreMembership(endpoints: endpoints.shuffled(), directory: shape.directory)
       return (try? await store?.list(isLinearizable: true)) != nil
     }
+  }
+
+  /// A member that was stopped just as a join removed it never hears of that.
+  private func retireIfRemoved(_ member: ClusterShape.Member, askingAt first: ClusterShape.Member) async {
+    guard let list = try? await StoreMembership(endpoints: [first.clientURL]).list(isLinearizable: true),
+      !list.members.contains(where: { $0.name == member.name || $0.peerURL == member.peerURL })
+    else { return }
+    try? processes.stopAndRetire("store-\(member.name)")
   }
 
   private func isNeeded(_ member: String) -> Bool {

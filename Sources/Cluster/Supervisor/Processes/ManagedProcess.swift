@@ -43,8 +43,10 @@ final class ManagedProcess {
     self.runDirectory = runDirectory
   }
 
-  /// Its subcommand.
-  var part: String { arguments[0] }
+  /// Whether it runs another program than Martlet.
+  var isForeign: Bool = false
+  /// Its subcommand, or the name of another program.
+  var part: String { isForeign ? name : arguments[0] }
   var isRunning: Bool { pid > 0 && end == nil }
 
   /// Whether a thread runs, waits for a CPU or waits for the disk. Source: proc(5), field 3 of `stat`.

@@ -55,6 +55,15 @@ final class ProcessTable {
     return process
   }
 
+  /// Launches another program. Its exit ends no start.
+  func launch(_ name: String, program: String, _ arguments: [String]) throws {
+    let process: ManagedProcess = ManagedProcess(
+      name: name, arguments: arguments, logPath: "\(directory)/logs/\(name).log", runDirectory: runDirectory)
+    (process.executable, process.isForeign) = (program, true)
+    try process.start()
+    all.append(process)
+  }
+
   /// Waits for `isReady`, and reports how long that takes. If a required process dies, fails with the end of its log.
   ///
   /// - Parameters:
@@ -76,7 +85,7 @@ final class ProcessTable {
           try retire(process)
           continue
         }
-        if toleratesExit(process) || isAPIServing && end.status != .usage {
+        if process.isForeign || toleratesExit(process) || isAPIServing && end.status != .usage {
           try revive(process, isStarting: true)
           continue
         }
@@ -147,6 +156,14 @@ final class ProcessTable {
   private func retire(_ process: ManagedProcess) throws {
     try onRemoval(process)
     all.removeAll { $0 === process }
+  }
+
+  /// Stops a process, and treats it as if it had exited with `ExitStatus.removed`.
+  func stopAndRetire(_ name: String) throws {
+    guard let process = self[name] else { return }
+    RunDirectory.end([process.record].compactMap(\.self), patience: Teardown.patience)
+    process.waitForEnd()
+    try retire(process)
   }
 
   /// Stops the processes of these subcommands together, and forgets them. Those that exceed the timeout are killed.

@@ -15,6 +15,11 @@ struct RunDirectory: Sendable {
 
     var isRunning: Bool { RunDirectory.birth(of: pid) == birth }
 
+    /// Whether a signal or a debugger has stopped it.
+    var isSuspended: Bool {
+      NodeFiles.text("/proc/\(pid)/stat")?.split(separator: ")").last?.lowercased().hasPrefix(" t") == true
+    }
+
     func send(_ signal: Int32) {
       if isRunning { kill(pid, signal) }
     }

@@ -96,6 +96,7 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
 
   static func remove() {
     unlink(path)
+    ServiceDisk.forget()
     try? SecretFiles(directory: folder).sync()
     // This fails, as intended, if the folder holds files of the operator's.
     rmdir(folder)

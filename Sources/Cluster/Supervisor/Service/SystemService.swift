@@ -51,6 +51,8 @@ public enum SystemService {
     try writeUnit()
     do {
       try settings.store()
+      // An operator who types the command may want an empty cluster.
+      ServiceDisk.forget()
       try control("enable")
       // systemctl doesn't sync the link that starts the service at boot.
       try Disk.ifPresent(Disk.syncDirectory("/etc/systemd/system/multi-user.target.wants"))

@@ -40,7 +40,9 @@ struct HistoryCommand: AsyncParsableCommand {
     for version in history.versions {
       let time: String = version.time.map { (version.isExact ? "" : "before ") + $0 } ?? "unknown time"
       let managers: String = version.managers.isEmpty ? "" : " by " + version.managers.joined(separator: ", ")
-      print(LogLines.escaped("\(time)  revision \(version.revision)  \(version.action)\(managers)"))
+      let doubt: String =
+        version.isExact || version.action == "existed" ? "" : " (by a restore, or in a gap of the archive)"
+      print(LogLines.escaped("\(time)  revision \(version.revision)  \(version.action)\(managers)\(doubt)"))
       for line in version.difference { print("  " + LogLines.escaped(line)) }
     }
   }

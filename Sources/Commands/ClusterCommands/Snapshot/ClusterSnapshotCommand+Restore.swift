@@ -1,6 +1,7 @@
 import Archive
 import ArgumentParser
 import Backup
+import ClusterPlan
 import Diagnostics
 import EtcdTools
 import Linux
@@ -85,6 +86,14 @@ extension ClusterSnapshotCommand {
     @Flag(help: "Say what would come back and go, and change nothing. The cluster may run.")
     var dryRun: Bool = false
 
+    @Option(
+      help: .init("To move in with etcd's snapshot: kubeadm's keys, usually /etc/kubernetes/pki.", valueName: "dir"))
+    var pki: String?
+
+    @Option(
+      help: .init("With --pki: the file of that name with which kube-apiserver encrypted objects.", valueName: "file"))
+    var encryptionProviderConfig: String?
+
     @Option(help: "Client ports of the store's members; must match --store-ports of 'martlet up'.")
     var storePorts: String = "2379,22379,32379"
 
@@ -103,8 +112,8 @@ extension ClusterSnapshotCommand {
       if !dryRun { try restore.checkNothingRuns() }
       let isRunning: Bool = (try? restore.checkNothingRuns()) == nil
       try await origin.scratch.withScratch(near: directory, sparesDisk: isRunning) { scratch in
-        try await origin.withBackup(at: target, isRestore: true, in: scratch) { backup, archive in
-          try backup.checkKeys(beside: directory)
+        try await origin.withBackup(at: target, isRestore: true, in: scratch) { read, archive in
+          let backup: ClusterBackup = try completed(read, in: scratch)
           if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
           let (revision, replaced): (Int64, Int64) = try await preview(backup, isRunning: isRunning, in: scratch)
           guard !dryRun else { return printNow("Nothing was changed.") }
@@ -115,6 +124,33 @@ extension ClusterSnapshotCommand {
           report(try restore.install(backup), of: restore)
         }
       }
+    }
+
+    /// Gives a snapshot of the store alone the keys of `--pki`, and the ranges that its objects show.
+    private func completed(_ read: ClusterBackup, in scratch: Scratch) throws -> ClusterBackup {
+      var backup: ClusterBackup = read
+      guard pki != nil ? read.keys == nil : encryptionProviderConfig == nil else {
+        throw UsageFailure("--pki goes with a snapshot of etcd, and --encryption-provider-config with --pki")
+      }
+      if let pki { backup.keys = try ClusterKeys(kubeadmFolder: pki, encryption: encryptionProviderConfig) }
+      try backup.checkKeys(beside: directory)
+      guard read.keys == nil, pki != nil || (try? MachineState(directory: directory))?.network == nil else {
+        return backup
+      }
+      let past: ClusterPast = try ClusterPast(
+        dataDirectory: pki == nil ? directory : nil, keyFile: nil, scratch: scratch)
+      let (found, warnings): (StoredNetwork?, [String]) = try past.read(backup) { state in
+        guard pki != nil else { return (try? StoredNetwork(state), []) }
+        if let problem = try ClusterOutline(state, time: nil).unreadable {
+          throw StartFailure("some objects would be lost; give --encryption-provider-config: \(problem)")
+        }
+        return (try StoredNetwork(state), try ForeignParts.warnings(about: state))
+      }
+      (backup.network, backup.nodeRanges) = (found?.network.object, found?.nodeRanges?.flagValue)
+      for line in [found?.summary].compactMap(\.self) + warnings.map({ "Warning: \($0)." }) {
+        printNow(LogLines.escaped(line))
+      }
+      return backup
     }
 
     private func ports() throws -> [Int] {

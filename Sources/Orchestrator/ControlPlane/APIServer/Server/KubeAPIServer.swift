@@ -46,6 +46,8 @@ public final class KubeAPIServer: Sendable {
     public var advertiseAddress: String?
     /// Names and addresses to be added to the certificate.
     public var extraHosts: [String] = []
+    /// The host in the administrator's kubeconfig, unless that is the advertised address, and the file's mode.
+    public var administrator: (host: String?, mode: UInt32) = (nil, 0o600)
     /// The cluster addresses of services: a CIDR, or one of each family. The first address names the API itself.
     public var serviceRange = "10.96.0.0/12"
     /// The ports of nodes that services may take.
@@ -354,7 +356,11 @@ public final class KubeAPIServer: Sendable {
     func write(_ name: String, user: String, _ credential: ClusterPKI.Credential) throws {
       try pki.writeKubeconfig(name, user: user, credential: credential, server: server, chain: chain)
     }
-    try write("kubeconfig", user: "kubernetes-admin", pki.ensureAdmin())
+    let (host, mode): (String?, UInt32) = configuration.administrator
+    let path: String = try pki.writeKubeconfig(
+      "kubeconfig", user: "kubernetes-admin", credential: pki.ensureAdmin(),
+      server: host.map { "https://\(IPAddress($0)?.urlHost ?? $0):\(port)" } ?? server, chain: chain)
+    try? FileManager.default.setAttributes([.posixPermissions: mode], ofItemAtPath: path)
     try write("scheduler.kubeconfig", user: "system:kube-scheduler", pki.ensureScheduler())
     try write(
       "controller-manager.kubeconfig", user: "system:kube-controller-manager", pki.ensureControllerManager())

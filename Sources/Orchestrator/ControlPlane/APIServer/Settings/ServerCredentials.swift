@@ -3,7 +3,9 @@ import HTTPServer
 import KubeAPI
 import Primitives
 import RequestHandlers
+import SwiftASN1
 import TextFiles
+import X509
 
 /// The certificates and keys that an API server works with: the files that its flags name, and for the rest those of
 /// its data directory.
@@ -44,8 +46,14 @@ struct ServerCredentials: Sendable {
     self.pki = pki
     self.authorityPEM = authorityPEM
     self.nodeClient = nodeClient
+    // Clients may trust only the root above a company's intermediate CA.
+    let isIntermediate: Bool =
+      (try? PEMDocument.parseMultiple(pemString: authorityPEM).first.map(Certificate.init))
+      .map { $0.issuer != $0.subject } ?? false
     tls = TLSSettings(
-      certificateChain: server.certificatePEM, privateKey: server.keyPEM,
+      certificateChain: server.certificatePEM
+        + (isIntermediate && configuration.certificateFiles == nil ? "\n" + authorityPEM : ""),
+      privateKey: server.keyPEM,
       clientRoots: (pki?.authorityPEM ?? "") + (clientAuthorities ?? ""), clientCertificates: .optional)
 
     let given = configuration.frontProxy

@@ -82,7 +82,8 @@ final class IngressController: Sendable {
     @Sendable func changed() { queue.add(.reach, after: Self.patience) }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change, IngressPorts(node: old) == IngressPorts(node: new),
-        NodeView(old).clientAddresses == NodeView(new).clientAddresses
+        NodeView(old).clientAddresses == NodeView(new).clientAddresses,
+        VirtualIP.of(NodeView(old)) == VirtualIP.of(NodeView(new))
       {
         return
       }

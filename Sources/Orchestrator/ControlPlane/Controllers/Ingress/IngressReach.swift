@@ -89,8 +89,22 @@ struct IngressReach: Equatable {
     let sorted = entrances.values.sorted {
       (IPAddress.isV4($0.address) ? 0 : 1, $0.address) < (IPAddress.isV4($1.address) ? 0 : 1, $1.address)
     }
-    plain = Self.outcome(sorted, blocked) { [$0.http == 0 ? $0.https : $0.http] }
-    secure = Self.outcome(sorted, blocked) { [$0.http, $0.https] }
+    plain = Self.withVirtualIP(Self.outcome(sorted, blocked) { [$0.http == 0 ? $0.https : $0.http] }, of: nodes)
+    secure = Self.withVirtualIP(Self.outcome(sorted, blocked) { [$0.http, $0.https] }, of: nodes)
+  }
+
+  private static func withVirtualIP(_ outcome: Outcome, of nodes: [Value]) -> Outcome {
+    let entries: [Value] = outcome.status.elements
+    let holders: [NodeView] = nodes.map(NodeView.init).filter { node in
+      VirtualIP.of(node) != nil && node.clientAddresses.contains { entries.contains(["ip": Value($0)]) }
+    }
+    if holders.isEmpty { return outcome }
+    var outcome: Outcome = outcome
+    outcome.status = .array(
+      VirtualIP.replacing(entries.compactMap { $0["ip"].string }, of: holders).map { address in
+        entries.first { $0["ip"].string == address } ?? ["ip": Value(address)]
+      })
+    return outcome
   }
 
   func outcome(for ingress: IngressView) -> Outcome { ingress.object["spec"]["tls"].isEmpty ? plain : secure }

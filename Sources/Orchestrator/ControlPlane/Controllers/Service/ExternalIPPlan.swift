@@ -44,6 +44,7 @@ struct ExternalIPPlan {
   ) {
     self.reserved = reserved
     nodeAddresses = Set(Self.canonical(nodes.flatMap { $0["status"]["addresses"].elements.map { $0["address"] } }))
+      .union(nodes.compactMap { VirtualIP.of(NodeView($0)) })
     podNetworks = nodes.flatMap(CIDR.allAssigned) + nodes.compactMap(NameServerLink.address).map(CIDR.init(host:))
     clusterIPs = Set(Self.canonical(services.flatMap { $0.object["spec"]["clusterIPs"].elements }))
     for service in services { noteBalancer(service) }

@@ -38,6 +38,7 @@ struct LoadBalancerController: Sendable {
       if case .updated(let old, let new) = change,
         LoadBalancerPlan.addresses(of: NodeView(old)) == LoadBalancerPlan.addresses(of: NodeView(new)),
         old["metadata"]["annotations"] == new["metadata"]["annotations"], old["spec"] == new["spec"],
+        VirtualIP.of(NodeView(old)) == VirtualIP.of(NodeView(new)),
         old["status"]["addresses"] == new["status"]["addresses"],
         old["status"]["daemonEndpoints"] == new["status"]["daemonEndpoints"]
       {

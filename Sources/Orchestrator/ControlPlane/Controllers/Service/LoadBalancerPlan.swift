@@ -139,7 +139,12 @@ struct LoadBalancerPlan {
         takers[port] = first.object
         refusals.append("host ports take \(port) on \(lost.count) of \(serving.count) nodes (Pod \(first.key))")
       }
-      let addresses = Set(serving.filter { portsLost[$0.key] != granted.count }.values.joined()).sorted()
+      var addresses = Set(serving.filter { portsLost[$0.key] != granted.count }.values.joined()).sorted()
+      // The machine with the virtual IP may have no endpoint of its own.
+      if service.object["spec"]["externalTrafficPolicy"] != "Local" {
+        addresses = VirtualIP.replacing(
+          addresses, of: nodes.filter { serving[$0.name] != nil && portsLost[$0.name] == nil })
+      }
       write(service, granted: granted, addresses: addresses, refusals: refusals, takers: takers, now: now)
     }
   }

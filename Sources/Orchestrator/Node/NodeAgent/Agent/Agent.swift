@@ -262,6 +262,9 @@ public final class Agent: Sendable {
         logger.error("cannot restrict access to pod files: {error}", metadata: ["error": "\(error)"])
       }
     }
+    do { try VolumeHomes(directory: settings.directory + "/volumes").note() } catch {
+      logger.warning("volumes won't follow a move of the data directory: {error}", metadata: ["error": "\(error)"])
+    }
     try await runtime.recover()
     publishLogs()
     await devices.recover(host: self)

@@ -23,9 +23,13 @@ struct LocalVolumeRemoval: Sendable {
 
   private func path(of volume: VolumeView) -> String { "\(directory)/\(volume.name)" }
 
+  private func isOwn(_ volume: VolumeView) -> Bool {
+    (try? VolumeHomes(directory: directory).path(of: volume)) == path(of: volume)
+  }
+
   /// Whether this version of a volume needs its directory.
   func isWanted(_ volume: VolumeView) -> Bool {
-    volume.object["spec"]["local"]["path"].string == path(of: volume) && !isDue(volume)
+    isOwn(volume) && !isDue(volume)
   }
 
   /// Whether this version of a volume asks for its removal.
@@ -36,7 +40,7 @@ struct LocalVolumeRemoval: Sendable {
       && spec["persistentVolumeReclaimPolicy"] == "Delete"
       && volume.annotations[LocalVolumes.provisionedKey].string == StorageClassView.localProvisioner
       // Remove only directories that this node created, whatever path the object has now.
-      && spec["local"]["path"].string == path(of: volume) && !volume.name.contains("/")
+      && isOwn(volume) && !volume.name.contains("/")
   }
 
   /// Deletes a volume if that is due, and moves its directory into the trash, or discards it if its class has no trash.

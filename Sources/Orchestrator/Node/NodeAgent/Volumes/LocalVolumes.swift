@@ -140,6 +140,7 @@ public final class LocalVolumes: Sendable {
   private static func makeParent(_ directory: String) throws(SystemError) {
     try Disk.makeDirectories(directory, mode: 0o700, isDurable: true)
     try Disk.closeToOthers(directory)
+    try VolumeHomes(directory: directory).note()
   }
 
   /// What can't be had of a directory on one node.

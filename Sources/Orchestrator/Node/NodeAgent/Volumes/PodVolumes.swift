@@ -243,7 +243,7 @@ struct PodVolumes: Sendable {
     } else if let device = source["local"]["path"].string, source["volumeMode"] == "Block" {
       guard Disk.type(device) == S_IFBLK else { throw PreparationError("path \"\(device)\" is not a block device") }
       path = device
-    } else if let local = source["local"]["path"].string {
+    } else if let local = try VolumeHomes(directory: paths.root + "/volumes").path(of: VolumeView(volume)) {
       // Apart, as below: a file system of the network may never answer.
       let type = try await Disk.onThread { Disk.type(local) }
       if type == S_IFBLK, try await mount(name, of: pod, persistentVolume: volume, isDevice: true, changed: mounted) {

@@ -1,0 +1,60 @@
+import Primitives
+
+/// What keepalived is configured with, and how much this machine wants the cluster's virtual IP.
+///
+/// The machine with the highest priority holds the address, and keeps it in a tie. No fault makes a machine give the
+/// address up for nobody: when the store has no quorum all API servers fail alike, and sites stay reachable.
+public struct VirtualIPPlan: Sendable {
+  /// How many failed checks in a row lower the priority. A part that is restarted at once moves no address.
+  private static let failures: Int = 2
+  private static let worth: (ingress: Int, api: Int) = (80, 40)
+
+  private var failed: (ingress: Int, api: Int) = (failures, failures)
+
+  public init() {}
+
+  /// Takes the outcome of a check.
+  ///
+  /// - Returns: what keepalived adds to its priority.
+  public mutating func checked(hasIngress: Bool, hasAPI: Bool) -> Int {
+    failed = (hasIngress ? 0 : failed.ingress + 1, hasAPI ? 0 : failed.api + 1)
+    return (failed.ingress < Self.failures ? Self.worth.ingress : 0) + (failed.api < Self.failures ? Self.worth.api : 0)
+  }
+
+  /// The router id and the multicast group follow from the address, so that clusters in one LAN need no agreement, and
+  /// never meet the LAN's own VRRP routers. IANA leaves 224.0.0.151 to 250 unassigned.
+  public static func configuration(
+    for address: IPAddress, on interface: String, from own: IPAddress, priorityFile: String
+  )
+    -> String
+  {
+    let (group, id): (Int, Int) = Int(address.number % (100 * 255)).quotientAndRemainder(dividingBy: 255)
+    return """
+      global_defs {
+        vrrp_version 3
+        max_auto_priority -1
+        \(address.isV6 ? "vrrp_mcast_group6 ff02::6d:\(group)" : "vrrp_mcast_group4 224.0.0.\(151 + group)")
+        vrrp_garp_master_refresh 30
+      }
+      track_file health {
+        file "\(priorityFile)"
+        weight 1
+      }
+      vrrp_instance martlet {
+        state BACKUP
+        interface \(interface)
+        \(address.isV6 ? "" : "mcast_src_ip \(own)")
+        virtual_router_id \(id + 1)
+        priority 50
+        advert_int 1
+        virtual_ipaddress {
+          \(CIDR(host: address))
+        }
+        track_file {
+          health
+        }
+      }
+
+      """
+  }
+}

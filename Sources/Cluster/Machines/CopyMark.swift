@@ -1,0 +1,30 @@
+import Linux
+import Primitives
+
+/// Marks the data directory of a machine that has seen its original alive.
+///
+/// The refusal must last. Otherwise the copy would take its original's place at that machine's next restart.
+public enum CopyMark {
+  static let fileName: String = ".martlet-copy-of"
+
+  /// - Throws: if the directory has the mark.
+  public static func check(in directory: String) throws {
+    let path: String = "\(directory)/\(fileName)"
+    guard let original = try Disk.ifPresent(Disk.read(path)) else { return }
+    throw refusal(String(decoding: original, as: UTF8.self), path)
+  }
+
+  /// - Returns: the error to stop with.
+  public static func set(in directory: String, original: String) -> StartFailure {
+    // On a full disk the start is refused all the same.
+    try? SecretFiles(directory: directory).write(fileName, original)
+    return refusal(original, "\(directory)/\(fileName)")
+  }
+
+  private static func refusal(_ original: String, _ path: String) -> StartFailure {
+    StartFailure(
+      "this machine has the same data directory as the one at \(original), which has taken part in the cluster since the "
+        + "copy was made. To add this machine, run 'martlet down --purge' here, and join it. To let it take the other "
+        + "machine's place, turn that one off for good, and delete \(path)")
+  }
+}

@@ -1,0 +1,46 @@
+import ClusterPlan
+import KubeClient
+import Machines
+import Primitives
+
+/// Keeps a copy of a control-plane machine from starting its store member while the original lives. Two members with one
+/// id would give both sides of a partition a majority.
+struct MemberIdentity: Part {
+  private static let timeout: Duration = .seconds(2)
+
+  let shape: ClusterShape
+  let processes: ProcessTable
+
+  func start() async throws {
+    guard let store = shape.state.store, let id = store.memberID, let last = store.peerURL, let url = shape.peerURL,
+      !store.peers.isEmpty
+    else { return }
+    // A copy may have taken this machine's place while it was off, so the peers are asked at every start.
+    var lists: [MemberList] = await Self.lists(at: store.peers, of: shape.directory)
+    if lists.isEmpty, last != url {
+      try await processes.wait("another machine, to move to", url) {
+        lists = await Self.lists(at: store.peers, of: shape.directory)
+        return !lists.isEmpty
+      }
+    }
+    let known: [MemberList.Member] =
+      lists.flatMap(\.members) + [MemberList.Member(id: id, name: "", peerURL: last, isLearner: false)]
+    for other in Set(known.filter { $0.id == id && $0.peerURL != url }.compactMap(\.clientURL))
+    where await Self.lists(at: [other], of: shape.directory).first?.own?.id == id {
+      throw CopyMark.set(in: shape.directory, original: Kubeconfig.Server(url: other)?.host ?? other)
+    }
+  }
+
+  /// The lists of the members that answer.
+  private static func lists(at urls: [String], of directory: String) async -> [MemberList] {
+    let answers: [Task<MemberList, any Error>] = urls.map { url in
+      Task { try await StoreMembership(endpoints: [url], directory: directory, timeout: timeout).list() }
+    }
+    var lists: [MemberList] = []
+    for answer in answers { if let list = try? await answer.value { lists.append(list) } }
+    return lists
+  }
+
+  func waitUntilReady() async throws {}
+  func stop() {}
+}

@@ -1,0 +1,129 @@
+import ClusterPlan
+import Diagnostics
+import Glibc
+import HTTP1Client
+import KubeAPI
+import KubeClient
+import Linux
+import Logging
+import Machines
+import Primitives
+
+/// The machine's keepalived, which holds the cluster's virtual IP on one control-plane machine. See `VirtualIPPlan`.
+///
+/// It starts before the store, so that a machine without a quorum can still bring requests to its pods.
+final class VirtualAddress: Part {
+  static let name: String = "keepalived"
+  /// On the Node of a machine that may hold the address. Controllers publish it for Ingresses and LoadBalancers.
+  private static let annotation: String = "martlet.io/virtual-ip"
+  private static let check: (interval: Duration, timeout: Duration) = (.seconds(1), .seconds(2))
+  /// keepalived must not keep the address for a `martlet up` that was killed. The subshell sees that by its input's end.
+  private static let script: String = #"exec 3<&0; (read _ <&3; kill 0) & exec "$@" 3<&-"#
+
+  private static var program: String? {
+    ["/usr/sbin", "/usr/local/sbin", "/usr/bin", "/sbin"].map { "\($0)/\(name)" }.first(where: Disk.exists)
+  }
+
+  private let shape: ClusterShape
+  private let processes: ProcessTable
+  private let access: APIAccess
+  private var checks: Task<Void, any Error>?
+
+  init(shape: ClusterShape, processes: ProcessTable, access: APIAccess) {
+    (self.shape, self.processes, self.access) = (shape, processes, access)
+  }
+
+  private static func link(of shape: ClusterShape) -> LocalAddresses.Entry? {
+    LocalAddresses.all().first { $0.address == shape.address }
+  }
+
+  /// Why this machine can't hold the cluster's virtual IP; nil if it can, or there is none.
+  static func problem(of shape: ClusterShape) -> String? {
+    guard let address = shape.virtualIP else { return nil }
+    let own: [String] = (shape.state.store?.peers ?? []).compactMap { Kubeconfig.Server(url: $0)?.host }
+    if (own + shape.addresses.map(\.description)).contains(address.description) {
+      return "the virtual IP \(address) is a machine's own address: choose one that nobody uses"
+    }
+    guard let subnet = link(of: shape)?.subnet, subnet.first < address, address < subnet.last, subnet.contains(address)
+    else {
+      return "the virtual IP \(address) is not a host's address in the subnet of this machine's \(shape.address)"
+    }
+    if geteuid() != 0 { return "a virtual IP needs root" }
+    return program == nil ? "the virtual IP needs keepalived: install it, as with 'apt install keepalived'" : nil
+  }
+
+  private func path(_ suffix: String) -> String { "\(processes.runDirectory.path)/\(Self.name).\(suffix)" }
+
+  func start() throws {
+    if let problem = Self.problem(of: shape) {
+      return say("warning: this machine won't hold the cluster's address: {error}", metadata: ["error": "\(problem)"])
+    }
+    guard let address = shape.virtualIP, let link = Self.link(of: shape), let program = Self.program else { return }
+    let text: String = VirtualIPPlan.configuration(
+      for: address, on: link.interface, from: shape.address, priorityFile: path("priority"))
+    do {
+      try Disk.write(Array("0\n".utf8), to: path("priority"), isDurable: false)
+      try Disk.write(Array(text.utf8), to: path("conf"), mode: 0o600, isDurable: false)
+    } catch {
+      return say("warning: this machine won't hold the cluster's address: {error}", metadata: ["error": "\(error)"])
+    }
+    for suffix in ["main", "vrrp"] { unlink(path(suffix)) }
+    try processes.launch(
+      Self.name, program: "/bin/sh",
+      [
+        "-c", Self.script, "sh", program, "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "--use-file",
+        path("conf"), "--pid", path("main"), "--vrrp_pid", path("vrrp"),
+      ])
+    let (shape, file): (ClusterShape, String) = (shape, path("priority"))
+    checks = Task { try await VirtualAddress.keepPriority(of: shape, in: file) }
+  }
+
+  private static func keepPriority(of shape: ClusterShape, in file: String) async throws {
+    var (plan, written, client): (VirtualIPPlan, Int, APIClient?) = (VirtualIPPlan(), 0, nil)
+    let ingress: String? = shape.nodes.first.flatMap { $0.slot == nil ? PartName.of("ingress", node: $0.name) : nil }
+    while true {
+      try await Task.sleep(for: check.interval)
+      client = client ?? (try? APIAccess(shape).make(shape.kubeconfig, ports: [shape.apiPorts[0]]))
+      let hasAPI: Bool =
+        (try? await within(check.timeout) { [client] in try await client?.text("/readyz").status }) == 200
+      // The kubeconfig may be from before a change of keys.
+      if !hasAPI { client = nil }
+      let hasIngress: Bool = RunDirectory(shape.directory).processes().contains {
+        $0.name == ingress && !$0.isSuspended
+      }
+      let priority: Int = plan.checked(hasIngress: hasIngress, hasAPI: hasAPI)
+      try Task.checkCancellation()
+      if priority != written, (try? Disk.write(Array("\(priority)\n".utf8), to: file, isDurable: false)) != nil {
+        written = priority
+      }
+    }
+  }
+
+  func waitUntilReady() async throws {}
+
+  func finishStart() async throws {
+    guard !shape.isWorker, shape.network.virtualIPSetting != nil, let node = shape.nodes.first else { return }
+    let address: String? = checks != nil && node.slot == nil ? shape.virtualIP?.description : nil
+    var annotations: Value = [:]
+    annotations.set(Self.annotation, to: Value(address))
+    do {
+      try await access.client().patch(.nodes, name: node.name, .merge, ["metadata": ["annotations": annotations]])
+    } catch {
+      say("warning: cannot publish the virtual IP on this machine's Node: {error}", metadata: ["error": "\(error)"])
+    }
+  }
+
+  /// keepalived announces its end, so another machine takes the address at once.
+  func stop() {
+    guard let checks = checks.take(), let process = processes[Self.name] else { return }
+    checks.cancel()
+    let group: pid_t? = process.isRunning ? process.pid : nil
+    processes.stop(Self.name)
+    if let group { kill(-group, SIGTERM) }
+    // A keepalived that was killed has left the address behind.
+    if let left = LocalAddresses.all().first(where: { $0.address == shape.virtualIP && $0.subnet.size == 1 }) {
+      _ = try? SystemProgram("ip").output(["address", "delete", "\(left.subnet)", "dev", left.interface])
+    }
+    for suffix in ["conf", "priority", "main", "vrrp"] { unlink(path(suffix)) }
+  }
+}
