@@ -64,6 +64,9 @@ struct EncryptionTests {
     #expect(other.read(stored, at: place) == wrong)
     for length in [stored.count - 1, 40, 30] { #expect(own.read(Array(stored.prefix(length)), at: place) == wrong) }
     if cipher == "aesgcm" { #expect(own.read(stored, at: place + [0x79]) == wrong) }
+    // kube-apiserver stores the built-in kinds as protobuf.
+    let protobuf: [UInt8] = Array("k8s".utf8) + [0, 0x0A, 0xFF]
+    #expect(own.read(try own.encrypt(protobuf, at: place), at: place) == .value(protobuf, isStale: false))
   }
 
   @Test("Poly1305 gives the tags of RFC 8439, where the sum passes the prime too")

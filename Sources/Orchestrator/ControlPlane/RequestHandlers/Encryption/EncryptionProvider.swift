@@ -1,6 +1,7 @@
 import Crypto
 import Foundation
 import HostEnvironment
+import KubeSchema
 import _CryptoExtras
 
 /// One way to store a value: in the clear, or by one cipher with one key.
@@ -68,9 +69,11 @@ enum EncryptionProvider: Equatable, Sendable {
       guard rest.count >= 32, rest.count % 16 == 0, let vector = try? AES._CBC.IV(ivBytes: rest.prefix(16)),
         let value = try? AES._CBC.decrypt(Data(rest.dropFirst(16)), using: SymmetricKey(data: secret), iv: vector)
       else { return nil }
-      // CBC authenticates nothing: under a wrong key one value in 256 has a valid padding, but it is no JSON text.
-      guard value.first == UInt8(ascii: "{"), String(validating: value, as: UTF8.self) != nil else { return nil }
-      return Array(value)
+      // CBC authenticates nothing: under a wrong key one value in 256 has a valid padding, but it is neither JSON
+      // text nor kube-apiserver's protobuf.
+      let plain: [UInt8] = Array(value)
+      let isJSON: Bool = plain.first == UInt8(ascii: "{") && String(validating: plain, as: UTF8.self) != nil
+      return isJSON || plain.starts(with: ProtobufObject.magic) ? plain : nil
     case .aesgcm:
       guard let box = try? AES.GCM.SealedBox(combined: Data(rest)),
         let value = try? AES.GCM.open(box, using: SymmetricKey(data: secret), authenticating: storeKey)
