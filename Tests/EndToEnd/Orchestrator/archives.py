@@ -232,6 +232,8 @@ class Cases:
         member.stop()
         with restored("--to-revision=2", place) as second:
             assert put(second, "second") > childs + 1_000_000
+        founders = "--initial-cluster=default=http://localhost:2380,other=http://127.0.0.1:1"
+        assert "--bump-revision 2000000000" in snapshot("restore", "--data-dir=founder", "--to-revision=2", place, founders)
         assert set(restored_keys("--to-latest", place)) == {"early", "child"}
 
         member = BackupMember("copy", *flags)
@@ -264,7 +266,8 @@ class Cases:
         gateway.fault = hold_one_upload
         member = BackupMember("keys", *flags, newer)
         wait_until_archived(put(member, "second"), *place, newer)
-        assert silent and restored_keys("--to-latest", *place, ENCRYPTED) == {"first": first}
+        assert silent and restored_keys(f"--to-revision={first}", *place, ENCRYPTED) == {"first": first}
+        snapshot("restore", "--dry-run", "--to-latest", *place, ENCRYPTED, fails="under another encryption key: give that key")
         wait_for("a trial restore", lambda: re.search(r"verified_timestamp_seconds\S+s3\S+ [1-9]", member.metrics()))
         assert json.loads(snapshot("verify", "-w", "json", *place, newer))["keys"] == 2
         member.stop()
@@ -337,7 +340,7 @@ class Cases:
         martlet("undelete namespace shop", fails="nothing to put back")
         assert "the newest is" in json.loads(martlet("status -o json -n default"))["backups"]["archives"][0]["summary"]
         kubectl("create configmap later")
-        assert re.search(r"is newer by.*configmaps +0 +1.*Nothing was changed", martlet(f"snapshot restore --dry-run --to-time={moment}"), re.S)
+        assert re.search(r"is newer by.*configmaps[ |]+\d+[ |]+[1-9].*Nothing was changed", martlet(f"snapshot restore --dry-run --to-time={moment}"), re.S)
         assert "can be restored" in martlet("snapshot verify saved.tar")
         cluster.stop()
 

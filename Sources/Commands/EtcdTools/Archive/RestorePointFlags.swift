@@ -39,10 +39,11 @@ public struct RestorePointFlags: ParsableArguments, Sendable {
 
   /// See `ArchiveSource.catalog` for `own` and `isRestore`.
   public func replay(
-    _ source: ArchiveSource, to target: ArchiveTarget, own: String? = nil, isRestore: Bool = true, in scratch: Scratch
+    _ source: ArchiveSource, to target: ArchiveTarget, own: String? = nil, isRestore: Bool, in scratch: Scratch
   ) async throws -> ReplayedArchive {
     let catalog: ArchiveCatalog = try await source.catalog(
       for: target, named: history, own: own, isRestore: isRestore, scratch: scratch)
+    try source.checkKey(for: target, in: catalog, isRestore: isRestore)
     return try await .replay(catalog, of: source, to: target, in: scratch)
   }
 }

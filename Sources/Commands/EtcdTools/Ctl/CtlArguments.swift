@@ -14,6 +14,7 @@ public enum CtlArguments {
     "dest-insecure-transport", "auto-compact", "auto-defrag", "skip-hash-check", "mark-compacted",
     "stream", "help", "version", "s3", "s3-insecure", "s3-skip-ssl-verify", "s3-unencrypted",
     "etcd-s3", "etcd-s3-insecure", "etcd-s3-skip-ssl-verify", "etcd-s3-unencrypted", "archive", "to-latest",
+    "dry-run",
   ]
   /// Flags of one letter that take a value.
   private static let valued: Set<String> = ["w", "d"]

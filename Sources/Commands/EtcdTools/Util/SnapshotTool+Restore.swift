@@ -1,7 +1,10 @@
 import Archive
 import ArgumentParser
 import Diagnostics
+import EtcdTransport
 import Foundation
+import HTTP1Client
+import Linux
 import MVCC
 import Persistence
 import Primitives
@@ -80,7 +83,7 @@ extension SnapshotTool {
             .print(asJSON: writeOut == "json", after: [])
         }
         let replayed: ReplayedArchive = try await origin.point.replay(
-          origin.s3.archive(orIn: origin.dir), to: target, in: scratch)
+          origin.s3.archive(orIn: origin.dir), to: target, isRestore: false, in: scratch)
         try replayed.report.print(asJSON: writeOut == "json", after: [replayed.summary])
       }
     }
@@ -121,6 +124,9 @@ extension SnapshotTool {
       }
       let target: ArchiveTarget? = try origin.target()
       let place: FoundingMember.Place = try member.place()
+      if dryRun, try Disk.list(place.directory).contains(where: { $0 != "lost+found" }) {
+        printError("martlet: \(place.directory) is not empty. A restore replaces no files: move them away first")
+      }
       let parent: String = URL(filePath: place.directory).deletingLastPathComponent().path
       try await origin.scratch.withScratch(near: parent, sparesDisk: dryRun) { scratch in
         guard let target else {
@@ -130,11 +136,12 @@ extension SnapshotTool {
           }
         }
         let source: ArchiveSource = try await origin.s3.archive(orIn: origin.dir)
-        let replayed: ReplayedArchive = try await origin.point.replay(source, to: target, in: scratch)
+        let replayed: ReplayedArchive = try await origin.point.replay(source, to: target, isRestore: true, in: scratch)
         if dryRun { return try replayed.report.print(asJSON: false, after: [replayed.summary]) }
         for warning in replayed.warnings { printError("martlet: \(warning)") }
         printNow(replayed.summary)
-        let bump: Int64 = try await bump(for: replayed, of: source, hasPeers: place.founders.count > 1, in: scratch)
+        let bump: Int64 = try await bump(
+          for: replayed, of: source, hasRunningPeer: await hasRunningPeer(place), in: scratch)
         try restore(replayed.path, named: "\(target)", at: place, bump: bump)
         guard place.founders.count > 1 else { return }
         // A revision doesn't show the leases and users that came after it, so a time must be repeated as a time.
@@ -146,16 +153,27 @@ extension SnapshotTool {
       }
     }
 
-    private func bump(for replayed: ReplayedArchive, of source: ArchiveSource, hasPeers: Bool, in scratch: Scratch)
+    /// A founder joins an earlier restore only while that cluster runs. Otherwise it would repeat its revisions.
+    private func hasRunningPeer(_ place: FoundingMember.Place) async -> Bool {
+      for url in place.founders.filter({ $0.id != place.identity.member }).flatMap(\.peerURLs) {
+        guard let peer = StoreClient.Endpoint(url) else { continue }
+        if await HTTPProbe.isListening(host: peer.host, port: peer.port) { return true }
+      }
+      return false
+    }
+
+    private func bump(
+      for replayed: ReplayedArchive, of source: ArchiveSource, hasRunningPeer: Bool, in scratch: Scratch
+    )
       async throws -> Int64
     {
       if let bumpRevision { return bumpRevision }
       let (bump, joined): (Int64, String?) = try await RevisionBump.forFounder(
-        at: replayed.revision, of: source, hasPeers: hasPeers, scratch: scratch)
+        at: replayed.revision, of: source, hasRunningPeer: hasRunningPeer, scratch: scratch)
       if let joined {
         printError(
-          "martlet: the history \(joined) began with this very restore, so this member joins that cluster. To replace "
-            + "that cluster, restore all members with --bump-revision \(bump + RevisionBump.step)")
+          "martlet: the history \(joined) began with this very restore, and another founder runs, so this member joins "
+            + "that cluster. To replace that cluster, stop all its members, and restore each again")
       }
       return bump
     }

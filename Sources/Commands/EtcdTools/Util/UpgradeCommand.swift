@@ -8,14 +8,14 @@ struct UpgradeCommand: ParsableCommand {
     discussion: "Run it beside a running member, as the owner of its data directory.",
     subcommands: [Status.self, Finalize.self], defaultSubcommand: Status.self)
 
-  struct Status: ParsableCommand {
+  struct Status: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
       commandName: "status", abstract: "Show to which release the cluster can go back, and until when.")
 
     @Option(help: "The member's data directory.")
     var dataDir: String
 
-    func run() throws { print("Upgrade: \(try UpgradeStatus.require(in: dataDir).summary).") }
+    func run() async throws { print("Upgrade: \(try await UpgradeStatus.require(in: dataDir).summary).") }
   }
 
   struct Finalize: AsyncParsableCommand {

@@ -30,6 +30,26 @@ extension ArchiveSource {
     return found + [catalog]
   }
 
+  /// Says that a history goes on in objects that the bucket's key can't read; nil if it doesn't.
+  func newerUnderAnotherKey(than catalog: ArchiveCatalog) -> String? {
+    guard let own = catalog.spans.last?.endRevision, let newest = foreignFiles[catalog.history]?.map(\.revision).max(),
+      newest > own
+    else { return nil }
+    return
+      "this key reaches revision \(own), but the history goes on to revision \(newest) under another encryption key"
+  }
+
+  /// Refuses a target for which another key is the better one.
+  public func checkKey(for target: ArchiveTarget, in catalog: ArchiveCatalog, isRestore: Bool) throws {
+    if isRestore, target == .latest, let newer = newerUnderAnotherKey(than: catalog) {
+      throw StartFailure("\(newer): give that key, or settle for the older state with --to-revision")
+    }
+    guard !catalog.covers(target),
+      ArchiveCatalog(history: catalog.history, files: foreignFiles[catalog.history] ?? []).covers(target)
+    else { return }
+    throw StartFailure("cannot go back to \(target): that moment is under another encryption key; give that key")
+  }
+
   /// The history to read.
   ///
   /// - Parameters:

@@ -17,7 +17,9 @@ public struct ArchiveSource: Sendable {
   public let catalogs: [ArchiveCatalog]
   private let bucket: SnapshotBucket?
   /// How many objects the bucket's key can't read.
-  public private(set) var foreignObjects: Int = 0
+  public var foreignObjects: Int { foreignFiles.values.reduce(0) { $0 + $1.count } }
+  /// What the names of those objects say, by history.
+  private(set) var foreignFiles: [UInt64: [ArchiveFile]] = [:]
 
   /// - Parameter directory: a snapshot directory, the archive in it, or a data directory with one.
   public init(directory: String) throws {
@@ -40,7 +42,7 @@ public struct ArchiveSource: Sendable {
     for history in try await bucket.folders(in: ArchiveFolder.name + "/").compactMap(ArchiveFile.history) {
       let listing: ArchiveBucket.Listing = try await ArchiveBucket(history: history, in: bucket).list()
       found.append(ArchiveCatalog(history: history, files: listing.files))
-      foreignObjects += listing.foreign.values.joined().count
+      foreignFiles[history] = Array(listing.foreign.values.joined())
     }
     catalogs = Self.sorted(found)
   }

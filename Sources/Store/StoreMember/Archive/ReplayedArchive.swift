@@ -31,6 +31,7 @@ public struct ReplayedArchive: Sendable {
       let (files, isExact): ([String: [UInt8]], Bool) = try reader.attachments(at: state.index)
       var warnings: [String] = reader.damage.map { "\($0)" + avoidedDamage }
       if !isExact, !files.isEmpty { warnings.append("the cluster's keys are those of the nearest moment that has any") }
+      if target == .latest, let newer = source.newerUnderAnotherKey(than: catalog) { warnings.append(newer) }
       let time: Int64 =
         switch target {
         case .time(let time): time

@@ -31,7 +31,11 @@ public struct StoreConfiguration: Sendable {
   /// `--force-new-cluster`: whether the member drops the other members and continues alone.
   public var forcesNewCluster: Bool = false
   public var clusterToken: String = "etcd-cluster"
-  public var replica: ReplicaSettings = ReplicaSettings()
+  public var replica: ReplicaSettings = {
+    var settings: ReplicaSettings = ReplicaSettings()
+    settings.upgradeHold = .seconds(72 * 3_600)
+    return settings
+  }()
   /// Whether the member joins a cluster that runs already.
   public var joinsExisting: Bool = false
   public var maxRequestBytes: Int = 1_572_864

@@ -24,11 +24,12 @@ public enum RevisionBump {
   /// by the revision at which that was founded, and takes the same bump.
   ///
   /// - Returns: and that history, if there is one.
-  public static func forFounder(at revision: Int64, of source: ArchiveSource, hasPeers: Bool, scratch: Scratch)
+  public static func forFounder(at revision: Int64, of source: ArchiveSource, hasRunningPeer: Bool, scratch: Scratch)
     async throws -> (bump: Int64, joined: String?)
   {
     let bump: Int64 = clearing(highestRevision(in: source.catalogs), from: revision)
-    guard hasPeers, let newest = source.catalogs.max(by: { highestRevision(in: [$0]) < highestRevision(in: [$1]) }),
+    guard hasRunningPeer,
+      let newest = source.catalogs.max(by: { highestRevision(in: [$0]) < highestRevision(in: [$1]) }),
       case let earlier = clearing(
         highestRevision(in: source.catalogs.filter { $0.history != newest.history }), from: revision),
       earlier < bump, let first = newest.spans.first?.snapshot.last

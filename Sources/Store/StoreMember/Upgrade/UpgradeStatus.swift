@@ -94,7 +94,7 @@ public struct UpgradeStatus: Codable, Equatable, Sendable {
   ///
   /// - Returns: a sentence on the outcome.
   public static func finalize(in directory: String) async throws -> String {
-    let status: UpgradeStatus = try require(in: directory)
+    let status: UpgradeStatus = try await require(in: directory)
     guard let level = status.pendingLevel else {
       guard !status.knowsMore else { throw StartFailure("cannot finalize: \(status.summary)") }
       return "There is nothing to finalize: \(status.summary)."
@@ -112,7 +112,11 @@ public struct UpgradeStatus: Codable, Equatable, Sendable {
     return "The upgrade is final: the store has feature level \(level)."
   }
 
-  public static func require(in directory: String) throws -> UpgradeStatus {
+  public static func require(in directory: String) async throws -> UpgradeStatus {
+    // A member writes the file within a second of becoming ready.
+    for _ in 0..<30 where Disk.exists(directory) && members(in: directory).isEmpty {
+      try await Task.sleep(for: .milliseconds(100))
+    }
     guard let status = read(in: directory) else {
       throw StartFailure(
         "cannot read \(fileName) in \(directory): give the --data-dir of a member that runs this release")
