@@ -263,7 +263,7 @@ folder("Sources/Cluster") {
   library("Supervisor", strict + unoptimized)
     .uses("CLinux ClusterPlan Controllers Diagnostics HTTP1Client Images KubeAPI KubeClient Linux Machines Netfilter")
     .uses("NodeAgent Primitives Replica StoreMember PKI ReverseProxy NodeNetwork ClusterSettings SnapshotStorage")
-    .uses("Logging RequestHandlers")
+    .uses("Logging RequestHandlers IngressRules")
   library("Backup", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdStorage EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging LargeFiles")
@@ -286,7 +286,7 @@ folder("Sources/Testing") {
   library("ClusterSimulator", looseImports)
     .uses("APIServer ClusterDNS Containers Controllers EtcdTransport HostEnvironment HTTPServer Images KubeAPI")
     .uses("KubeClient Linux NodeAgent PKI PluginRPC Primitives Scheduler ServiceProxy SimulatedMachines Devices")
-    .uses("Logging LocalVolumeRules")
+    .uses("Logging LocalVolumeRules ClusterHealth")
 }
 
 folder("Sources/Commands") {

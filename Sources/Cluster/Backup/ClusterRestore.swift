@@ -75,7 +75,7 @@ public struct ClusterRestore {
     guard var machine = text.flatMap({ try? Value(json: $0) }), machine.object != nil else {
       throw StartFailure("\(path) can't be read as a JSON object; repair it or move it away")
     }
-    for key in ["store", "workerOf", "isJoining"] { _ = machine.remove(key) }
+    for key in ["store", "workerOf", "isJoining", "publishedVirtualIP"] { _ = machine.remove(key) }
     if replacesNetwork { _ = machine.remove("network") }
     if let network { (machine["network"], machine["restoredNodeRanges"]) = (network, Value(nodeRanges)) }
     return machine.indentedJSON() + "\n"

@@ -23,8 +23,8 @@ public enum CopyMark {
 
   private static func refusal(_ original: String, _ path: String) -> StartFailure {
     StartFailure(
-      "this machine has the same data directory as the one at \(original), which has taken part in the cluster since the "
-        + "copy was made. To add this machine, run 'martlet down --purge' here, and join it. To let it take the other "
-        + "machine's place, turn that one off for good, and delete \(path)")
+      "this machine has the same data directory as the one at \(original), which is in the cluster. One is a copy of the "
+        + "other. If this is the original, its volumes may be the newer ones: turn the other machine off for good, and delete "
+        + "\(path). If this is the copy, run 'martlet down --purge' here, which erases its volumes, and join it")
   }
 }

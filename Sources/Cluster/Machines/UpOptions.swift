@@ -34,7 +34,7 @@ public struct UpOptions: Sendable {
   /// More flags for the processes, by part.
   public var extra: [String: [String]] = [:]
   public var join: JoinRequest?
-  /// `--virtual-ip`, until another machine changes the setting.
+  /// `--virtual-ip`, unless the cluster has got it already.
   public var virtualIPSetting: String?
 
   public init(_ flags: MachineFlags) throws {

@@ -13,13 +13,15 @@ import Primitives
 /// address changes.
 public final class MachineSupervisor {
   private var options: UpOptions
+  /// `--virtual-ip`, as it was given.
+  private let virtualIPFlag: String?
   private let signals: StopSignals
   private let runDirectory: RunDirectory
   /// Whether the first node has a network namespace; decided once.
   private var isIsolated: Bool?
 
   public init(_ options: UpOptions, signals: StopSignals) {
-    self.options = options
+    (self.options, virtualIPFlag) = (options, options.virtualIPSetting)
     self.signals = signals
     runDirectory = RunDirectory(options.directory)
   }
@@ -55,8 +57,7 @@ public final class MachineSupervisor {
       if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
     } catch is CancellationError {
       say("stopped before this machine was ready")
-    } catch let change as Reconfigured {
-      if change.hasFollowedCluster { options.virtualIPSetting = nil }
+    } catch is Reconfigured {
       return (.reconfigured, nil)
     } catch is MachineRemoved {
       return (.removed, StartFailure("this machine was removed from the cluster. \(MachineRemoved.hint)"))
@@ -119,12 +120,25 @@ public final class MachineSupervisor {
     }
   }
 
+  /// The flag changes the cluster's setting once. Otherwise a restart would bring back an address that was given up.
+  private func settleVirtualIPFlag(_ state: inout MachineState) {
+    if virtualIPFlag != state.publishedVirtualIP { state.publishedVirtualIP = nil }
+    guard let flag = state.publishedVirtualIP else { return }
+    options.virtualIPSetting = nil
+    guard let setting = state.network?.virtualIPSetting, setting != flag else { return }
+    say(
+      "warning: another machine has since changed --virtual-ip to {address}; remove the flag here",
+      metadata: ["address": "\(setting)"])
+  }
+
   /// Decides what runs, and saves the choices that the next start must repeat.
   private func nextShape() async throws -> ClusterShape {
     var state = try MachineState(directory: options.directory)
     try SupervisorPlan.checkStart(state)
     try CopyMark.check(in: options.directory)
     if state.workerOf == nil { warnOfLostKeys() }
+    let lastVirtualIP: IPAddress? = state.network?.virtualIP
+    settleVirtualIPFlag(&state)
     if options.nodeCount > 0 {
       // A remembered name may be invalid: an earlier release took any host name.
       let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }
@@ -161,6 +175,7 @@ public final class MachineSupervisor {
     state.secondAddress = second?.description
     let shape = ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
     try Preflight.check(shape)
+    if shape.virtualIP != lastVirtualIP { try await VirtualAddress.checkIsUnused(by: shape) }
     (state.apiServerURL, state.storeURL) = (shape.apiServerURL, shape.storeURL)
     state.externalURL = (shape.externalAPIAddress ?? shape.virtualIP).map {
       "https://\($0.urlHost):\(options.apiPorts[0])"

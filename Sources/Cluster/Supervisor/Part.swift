@@ -22,10 +22,7 @@ extension Part {
 }
 
 /// Thrown by a part so that all parts start again, with what it has saved. Pods keep running.
-struct Reconfigured: Error {
-  /// Whether the machine has taken the cluster's settings, which its own flags must not overwrite again.
-  var hasFollowedCluster: Bool = false
-}
+struct Reconfigured: Error {}
 
 extension [any Part] {
   /// Starts the parts, runs `body`, and stops the parts however that ends.

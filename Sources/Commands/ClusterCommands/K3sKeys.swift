@@ -53,6 +53,7 @@ enum K3sKeys {
         "--extra-config=\(part).\(text.drop { $0 == "-" })\(text.contains("=") ? "" : "=true")"
       }
     }
+    if key.hasSuffix("+") { throw UsageFailure("only one file is read: move these items to the key without '+'") }
     switch key {
     case "server": return try UpConfigFile.texts(value).map { "--join=\($0)" }
     case "service-node-port-range": return try UpConfigFile.texts(value).map { "--extra-config=apiserver.\(key)=\($0)" }

@@ -59,8 +59,8 @@ struct UpConfigFile {
       }
     }
     guard !problems.isEmpty else { return }
-    throw UsageFailure(
-      problems.count == 1 ? "\(path), \(problems[0])" : (["\(path):"] + problems).joined(separator: "\n  "))
+    guard problems.count > 1 else { throw UsageFailure("\(path), \(problems[0])") }
+    throw UsageFailure("\(path): " + zip(1..., problems).map { "(\($0)) \($1)" }.joined(separator: " "))
   }
 
   /// Checks one key's name and value. The rules that concern several flags are left to the whole command line.

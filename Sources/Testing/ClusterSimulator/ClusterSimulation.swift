@@ -189,6 +189,7 @@ package final class ClusterSimulation {
       return false
     }
     if let lastChange { cluster.story.check(isQuiet, .convergence, lastChange.object, "is still being written") }
+    VerdictChecker(cluster: cluster).check()
     return true
   }
 }

@@ -14,6 +14,7 @@ enum Guarantee: String {
   case reasons = "No deletion without a reason"
   case workloadRules = "Workloads keep their rules"
   case convergence = "Convergence"
+  case verdict = "A true verdict"
 }
 
 /// What happened in a run, and the first promise that it broke.

@@ -41,7 +41,9 @@ import Testing
 
   @Test func everyFlagWorksAsAKey() throws {
     let folder = TestFolder()
-    let flags = UpCommand.declaredFlags.filter { !["config", "service"].contains($0.key) }
+    let flags = UpCommand.declaredFlags.filter {
+      !["config", "service", "token"].contains($0.key) && !$0.key.hasSuffix("-key")
+    }
     #expect(flags.count > 90)
     for (name, kind) in flags {
       let value = name == "logging-format" ? "json" : kind == .number || kind == .text ? "1" : "true"

@@ -44,6 +44,11 @@ struct APIServers: Part {
     let network: ClusterNetwork = try await NetworkSetting().update(in: PublicSettings(access.client())) {
       shape.options.rangePlan(isWorker: false).applied(to: $0 ?? shape.network)
     }
+    if let flag = shape.options.virtualIPSetting {
+      var state: MachineState = try MachineState(directory: shape.directory)
+      state.publishedVirtualIP = flag
+      try state.save(directory: shape.directory)
+    }
     try shape.adopt(network)
   }
 
@@ -73,6 +78,6 @@ extension ClusterShape {
     } else {
       say("restarting with the cluster's stored ranges {ranges}", metadata: ["ranges": "\(next.ranges.flagValue)"])
     }
-    throw Reconfigured(hasFollowedCluster: true)
+    throw Reconfigured()
   }
 }

@@ -29,6 +29,14 @@ struct MemberIdentity: Part {
     where await Self.lists(at: [other], of: shape.directory).first?.own?.id == id {
       throw CopyMark.set(in: shape.directory, original: Kubeconfig.Server(url: other)?.host ?? other)
     }
+    // The cluster knows the member by the address of a copy that is gone, so `StoreMembers` must announce this one.
+    guard last == url, let stale = known.first(where: { $0.id == id && $0.peerURL != url && !$0.isOnLoopback }) else {
+      return
+    }
+    var state: MachineState = try MachineState(directory: shape.directory)
+    state.store?.peerURL = stale.peerURL
+    try state.save(directory: shape.directory)
+    throw Reconfigured()
   }
 
   /// The lists of the members that answer.

@@ -131,7 +131,10 @@ final class StoreMembers: Part {
 
   private func save(_ next: MachineState) throws {
     guard next != state else { return }
-    try next.save(directory: shape.directory)
+    // Other parts write their own fields.
+    var saved: MachineState = try MachineState(directory: shape.directory)
+    saved.store = next.store
+    try saved.save(directory: shape.directory)
     state = next
   }
 

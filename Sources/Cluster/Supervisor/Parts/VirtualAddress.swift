@@ -2,6 +2,7 @@ import ClusterPlan
 import Diagnostics
 import Glibc
 import HTTP1Client
+import IngressRules
 import KubeAPI
 import KubeClient
 import Linux
@@ -52,6 +53,26 @@ final class VirtualAddress: Part {
     return program == nil ? "the virtual IP needs keepalived: install it, as with 'apt install keepalived'" : nil
   }
 
+  /// Refuses a new address at which a stranger answers. A typing error must not take a router off the LAN.
+  static func checkIsUnused(by shape: ClusterShape) async throws {
+    guard let address = shape.virtualIP, !MachineNetwork.addresses.contains(address) else { return }
+    func neighbour(_ verb: String) -> String {
+      (try? String(decoding: SystemProgram("ip").output(["neighbour", verb, "to", "\(address)"]), as: UTF8.self)) ?? ""
+    }
+    // The attempt makes the kernel ask the LAN, where even a host with a firewall answers.
+    _ = neighbour("flush")
+    _ = await HTTPProbe.isListening(host: "\(address)", port: shape.apiPorts[0])
+    guard case let found = neighbour("show"), found.contains("lladdr") else { return }
+    // Another machine of this cluster may have got the flag first.
+    if var kubeconfig = try? Kubeconfig(path: shape.kubeconfig) {
+      kubeconfig.servers = [Kubeconfig.Server(host: "\(address)", port: shape.apiPorts[0])]
+      let client: APIClient = try APIClient(kubeconfig, userAgent: "martlet-up")
+      if (try? await within(check.timeout * 2, { try await client.text("/livez").status })) != nil { return }
+    }
+    throw StartFailure(
+      "another host has the virtual IP (\(found.prefix { $0 != "\n" })): choose an address that nobody uses")
+  }
+
   private func path(_ suffix: String) -> String { "\(processes.runDirectory.path)/\(Self.name).\(suffix)" }
 
   func start() throws {
@@ -81,17 +102,24 @@ final class VirtualAddress: Part {
   private static func keepPriority(of shape: ClusterShape, in file: String) async throws {
     var (plan, written, client): (VirtualIPPlan, Int, APIClient?) = (VirtualIPPlan(), 0, nil)
     let ingress: String? = shape.nodes.first.flatMap { $0.slot == nil ? PartName.of("ingress", node: $0.name) : nil }
+    var isPortTaken: Bool = false
     while true {
       try await Task.sleep(for: check.interval)
       client = client ?? (try? APIAccess(shape).make(shape.kubeconfig, ports: [shape.apiPorts[0]]))
       let hasAPI: Bool =
         (try? await within(check.timeout) { [client] in try await client?.text("/readyz").status }) == 200
+      // Only the Node says whether the Ingress has got its ports. Without the API, the last word stands.
+      if hasAPI, let client, let name = shape.nodes.first?.name,
+        let node = try? await within(check.timeout, { try await client.get(.nodes, name: name, resourceVersion: "0") })
+      {
+        isPortTaken = IngressPorts(node: node).states.values.contains(.failed)
+      }
       // The kubeconfig may be from before a change of keys.
       if !hasAPI { client = nil }
       let hasIngress: Bool = RunDirectory(shape.directory).processes().contains {
         $0.name == ingress && !$0.isSuspended
       }
-      let priority: Int = plan.checked(hasIngress: hasIngress, hasAPI: hasAPI)
+      let priority: Int = plan.checked(hasIngress: hasIngress && !isPortTaken, hasAPI: hasAPI)
       try Task.checkCancellation()
       if priority != written, (try? Disk.write(Array("\(priority)\n".utf8), to: file, isDurable: false)) != nil {
         written = priority

@@ -30,6 +30,16 @@ public struct ClusterFault: Sendable {
       headline: "The deletion of the namespace \(namespace.name) is stuck", cause: reasons.joined(separator: ". "))
   }
 
+  /// The controllers repeat a failure's event every half hour, and report its end.
+  ///
+  /// - Parameter events: those with the reasons `ApplyManifestFailed` and `AppliedManifest`.
+  public static func ofManifests(_ events: [Value], now: Timestamp) -> [ClusterFault] {
+    var seen: Set<String?> = []
+    return Events.newestFirst(events).filter { seen.insert($0["involvedObject"]["name"].string).inserted }
+      .filter { $0["type"] == "Warning" && now.since(Events.time(of: $0)) < .seconds(1_900) }
+      .map { ClusterFault(headline: "A manifest can't be applied", cause: $0["message"].string ?? "") }
+  }
+
   public static func missing(namespace: String) -> ClusterFault {
     ClusterFault(
       headline: "There is no namespace \(namespace)", cause: "'kubectl get namespaces' lists those that exist.")
@@ -51,6 +61,6 @@ public struct ClusterFault: Sendable {
     return ClusterFault(
       headline: "The pod network is cut",
       cause: cuts.prefix(Verdict.listed).joined(separator: ", ")
-        + ". 'martlet doctor' on those machines names the remedy.")
+        + ". Unless one of them has just stopped or started, 'martlet doctor' there names the remedy.")
   }
 }

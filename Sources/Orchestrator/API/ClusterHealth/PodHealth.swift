@@ -45,13 +45,14 @@ public struct PodHealth: Sendable {
     deadline = reported == .waiting ? Self.waitingSince(pod)?.adding(Self.grace) : nil
     crashEnd =
       pod.isFinished || pod.isBeingDeleted
-      ? nil : pod.statuses.compactMap(Self.lastCrash).max()?.adding(Self.crashMemory)
+      ? nil
+      : pod.object["status"]["containerStatuses"].elements.compactMap(Self.lastCrash).max()?.adding(Self.crashMemory)
   }
 
   /// The end of a container's last run, if that was a short one and not its first. Nodes report a reboot as `Unknown`.
   private static func lastCrash(_ status: Value) -> Timestamp? {
     let run: Value = status["lastState"]["terminated"]
-    guard status["restartCount"].integer ?? 0 >= 2, run["exitCode"].integer ?? 0 != 0, status["state"].has("running"),
+    guard status["restartCount"].integer ?? 0 >= 2, status["state"].has("running"),
       run["reason"].string?.hasSuffix("Unknown") != true, let start = run["startedAt"].timestamp,
       let end = run["finishedAt"].timestamp, end.since(start) < crashMemory
     else { return nil }

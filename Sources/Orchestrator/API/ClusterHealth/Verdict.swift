@@ -73,7 +73,7 @@ public struct Verdict: Sendable {
 
   public mutating func add(faults: [ClusterFault]) {
     for fault in faults.prefix(Self.listed) {
-      failures.append(fault.headline)
+      if !failures.contains(fault.headline) { failures.append(fault.headline) }
       document["faults"].append(["headline": Value(fault.headline), "cause": Value(fault.cause)])
     }
   }

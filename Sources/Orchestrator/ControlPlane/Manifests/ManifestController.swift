@@ -47,6 +47,8 @@ public actor ManifestController {
     var awaitsPruning: Bool = false
     /// The number of consecutive failures.
     var failedAttempts = 0
+    /// Whether an event has reported a failure, and none yet its end. The cluster's verdict reads these events.
+    var hasReportedFailure: Bool = false
     var told: [String] = []
     var toldAt = ContinuousClock.now
   }
@@ -258,10 +260,15 @@ public actor ManifestController {
 
   private func conclude(_ name: String, _ attempt: ManifestSync) {
     files[name]?.applied = attempt.applied
-    if attempt.changed + attempt.pruned > 0 {
+    let hasRecovered: Bool = attempt.failures.isEmpty && files[name]?.hasReportedFailure == true
+    if hasRecovered { files[name]?.hasReportedFailure = false }
+    if attempt.changed + attempt.pruned > 0 || hasRecovered {
       let message = "\(name): \(attempt.changed) created or changed, \(attempt.pruned) pruned"
       log.info("applied the manifest {details}", metadata: ["details": "\(message)"])
-      events.record(attempt.stored, .normal, reason: "AppliedManifest", message: message)
+      let record: Value = attempt.stored.isNull ? ManifestRecord(file: name).configMap : attempt.stored
+      events.record(record, .normal, reason: "AppliedManifest", message: message)
+      // A failure that outlasts a change is reported again, after that change.
+      if !attempt.failures.isEmpty { files[name]?.told = [] }
     }
     guard attempt.failures.isEmpty else { return retry(name, attempt.failures, record: attempt.stored) }
     files[name]?.failedAttempts = 0
@@ -295,6 +302,7 @@ public actor ManifestController {
   private func tell(_ problems: [String], of name: String, reason: String, record: Value) {
     guard let file = files[name], problems != file.told || .now - file.toldAt > Limits.reminder else { return }
     files[name]?.told = problems
+    if reason == "ApplyManifestFailed" { files[name]?.hasReportedFailure = true }
     files[name]?.toldAt = .now
     for problem in problems.prefix(Limits.problems) {
       let message = problem.keepingEnds(within: Limits.problemCharacters)

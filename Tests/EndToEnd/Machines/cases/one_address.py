@@ -64,6 +64,8 @@ class OneAddress(Case):
         b.stop(signal.SIGTERM)
         refusal = b.martlet("up", "--data-dir", b.data, "--virtual-ip=203.0.113.9", check=False)
         self.assertIn("not a host's address in the subnet", refusal.errors)
+        refusal = b.martlet("up", "--data-dir", b.data, f"--virtual-ip={self.site.network.gateway}", check=False)
+        self.assertIn("another host has the virtual IP", refusal.errors)
         b.up(f"--virtual-ip={self.address}")
         for host in self.cluster.control_plane:
             wait_until(f"{host} has it", lambda host=host: self.address in host.kubeconfig.read_text())
@@ -147,6 +149,17 @@ class OneAddress(Case):
         self.wait_for_verdict("expires at")
         self.wait_for_verdict("Nothing is failing")
 
+    def test_the_verdict_names_a_manifest_until_it_is_mended_or_deleted(self):
+        files = [host.data / "manifests/mine.yaml" for host in self.cluster.control_plane]
+        good = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "mine", "namespace": "default"}})
+        for mend in lambda file: file.write_text(good), lambda file: file.write_text(good), lambda file: file.unlink():
+            for file in files:
+                file.write_text("kind: [")
+            self.wait_for_verdict("A manifest can't be applied")
+            for file in files:
+                mend(file)
+            self.wait_for_verdict("Nothing is failing")
+
     def test_a_copy_of_a_worker_is_refused_and_a_move_is_not(self):
         (worker,) = self.cluster.workers
         copy = self.cluster.install("copy")
@@ -161,6 +174,31 @@ class OneAddress(Case):
         worker.launch(["martlet", "up"]).wait_for_text(NODE_READY)
         self.cluster.wait_until_whole()
 
+    def test_a_member_takes_its_place_back_from_a_copy(self):
+        a, _, c = self.cluster.control_plane
+        copy = self.cluster.install("twin")
+        c.stop(signal.SIGTERM)
+        copy.machine.run(["cp", "-a", c.data, copy.data], check=False)
+        c.machine.lose_power()
+        copy.up()
+        c.machine.power_on()
+        self.assertIn("its volumes may be the newer ones", c.martlet("up", "--data-dir", c.data, check=False).errors)
+        copy.machine.lose_power()
+        (c.data / ".martlet-copy-of").unlink()
+        c.up()
+        self.assertIn([f"https://{c.address}:2380"], [member["peerURLs"] for member in a.store_members()])
+        self.wait_for_verdict("Nothing is failing")
+
+    def test_it_avoids_a_machine_whose_port_is_taken(self):
+        host = self.holder()
+        host.martlet("down", "--data-dir", host.data)
+        stranger = host.machine.start(["busybox", "httpd", "-f", "-p", "80"], log="httpd")
+        host.up()
+        self.wait_for_verdict("Another program has port 80")
+        wait_until("its priority is low", lambda: (host.data / "run/keepalived.priority").read_text() == "40\n")
+        stranger.send(signal.SIGKILL)
+        self.wait_for_verdict("Nothing is failing")
+
     def test_the_first_machine_is_removed_by_name_after_its_node(self):
         a, b, _ = self.cluster.control_plane
         a.machine.lose_power()
@@ -168,3 +206,14 @@ class OneAddress(Case):
         wait_until("the Node is deleted", lambda: b.kubectl("delete", "node", "a"), tolerate=(Failure,))
         b.martlet("remove", "a", "--data-dir", b.data)
         self.assertCountEqual([member["name"] for member in b.store_members()], ["b", "c"])
+
+    def test_an_unchanged_flag_does_not_bring_a_removed_address_back(self):
+        _, b, c = self.cluster.control_plane
+        for host, setting in (b, self.address), (c, "none"):
+            host.stop(signal.SIGTERM)
+            host.up(f"--virtual-ip={setting}")
+        wait_until("nobody has the address", lambda: self.address not in b.kubeconfig.read_text() and not self.holders())
+        b.stop(signal.SIGTERM)
+        b.up(f"--virtual-ip={self.address}")
+        self.assertIn("has since changed --virtual-ip to none", b.service.text)
+        self.assertNotIn(self.address, b.kubeconfig.read_text())

@@ -3,6 +3,7 @@ import ClusterHealth
 import IngressRules
 import KubeAPI
 import KubeClient
+import KubeSchema
 import Primitives
 import RequestHandlers
 
@@ -19,6 +20,11 @@ extension PageEndpoints {
     let now: Timestamp = .now
     var found: [ClusterFault] = await objects("leases.coordination.k8s.io", in: "kube-system", by: user)
       .compactMap { .ofLeader($0, now: now) }
+    let events: ArraySlice<StoredObject> = (try? await list("events", in: "kube-system", by: user).objects) ?? []
+    found += ClusterFault.ofManifests(
+      events.filter { ["ApplyManifestFailed", "AppliedManifest"].contains($0.fields["reason"]) }.map(
+        \.valueWithoutManagers),
+      now: now)
     if namespace.isEmpty {
       found += await objects("namespaces", by: user).compactMap { .ofNamespace($0, now: now) }
     } else {
