@@ -47,7 +47,7 @@ spec:
             matchLabels: {app: store}
       containers:
         - name: store
-          image: localhost/martlet/etcd:0.2
+          image: localhost/martlet/etcd:0.3
           command:
             - etcd
             - --name=$(POD)
