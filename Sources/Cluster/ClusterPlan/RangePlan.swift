@@ -111,7 +111,8 @@ public struct RangePlan: Sendable {
   public func join(_ published: ClusterNetwork?, among used: (ClusterNetwork) -> [UsedNetwork]) throws -> ClusterNetwork
   {
     // A cluster moves to CNI plug-ins node by node.
-    for (flag, value) in agent where value != "cni" {
+    // Releases up to 0.2.4 didn't publish the domain, so its absence doesn't mean the default.
+    for (flag, value) in agent where value != "cni" && (flag != "cluster-domain" || published?.domain != nil) {
       if let published, let theirs = published.agent[flag] ?? ClusterNetwork.agentFlags[flag], theirs != value {
         throw StartFailure("--\(flag) \(value) differs from the cluster's \(theirs): omit the flag")
       }

@@ -81,7 +81,9 @@ extension ClusterShape {
       arguments += ["--kubelet-preferred-address-types", "ExternalIP,InternalIP,Hostname"]
     }
     arguments += (addresses + options.externalAddresses).flatMap { ["--certificate-host", "\($0)"] }
-    if let virtualIP { arguments += ["--kubeconfig-host", "\(virtualIP)"] }
+    if let virtualIP {
+      arguments += [usableVirtualIP == nil ? "--certificate-host" : "--kubeconfig-host", "\(virtualIP)"]
+    }
     if let domain = network.domain { arguments += ["--certificate-host", "kubernetes.default.svc.\(domain)"] }
     // Pods' new connections go to the other machines before this one's port closes.
     if sharesStore { arguments += ["--shutdown-delay-duration", "1s"] }

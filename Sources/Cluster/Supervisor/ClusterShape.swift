@@ -97,6 +97,8 @@ public struct ClusterShape: Sendable {
   var network: ClusterNetwork { state.network ?? .standard }
   /// Nil on a worker.
   var virtualIP: IPAddress? { isWorker ? nil : network.virtualIP }
+  /// The virtual IP, unless this machine can't hold it. After a restore in another subnet, none can.
+  var usableVirtualIP: IPAddress? { VirtualAddress.problem(of: self) == nil ? virtualIP : nil }
   var kubeletPort: Int { options.value(of: "--port", for: "node").flatMap { Int($0) } ?? options.nodePort }
   var endpoints: String { options.foreignStore ?? members.map(\.clientURL).joined(separator: ",") }
 

@@ -109,7 +109,9 @@ struct LocalCluster {
     var address = AddressPlan(using: shape.address, isFixed: isFixed, among: MachineNetwork.survey(for: state))
     // In a task of its own: an API server that doesn't answer must not delay a restart.
     let change: NetworkChange = NetworkChange()
-    let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey) { [shape] network in
+    let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey) {
+      [shape] published in
+      let network: ClusterNetwork = shape.withOwnFlags(published)
       change.found.withLock {
         $0 = shape.network.following(network) == shape.network ? nil : (network, $0?.since ?? .now)
       }

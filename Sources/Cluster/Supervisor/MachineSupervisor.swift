@@ -177,7 +177,7 @@ public final class MachineSupervisor {
     try Preflight.check(shape)
     if shape.virtualIP != lastVirtualIP { try await VirtualAddress.checkIsUnused(by: shape) }
     (state.apiServerURL, state.storeURL) = (shape.apiServerURL, shape.storeURL)
-    state.externalURL = (shape.externalAPIAddress ?? shape.virtualIP).map {
+    state.externalURL = (shape.externalAPIAddress ?? shape.usableVirtualIP).map {
       "https://\($0.urlHost):\(options.apiPorts[0])"
     }
     try state.save(directory: options.directory)

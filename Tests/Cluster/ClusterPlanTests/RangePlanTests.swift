@@ -64,4 +64,13 @@ import Testing
     #expect(try bridge(last: "172.30.4.0/24", used(.subnet, "172.30.99.1/16")) == "10.255.0.0/24")
     #expect(try bridge(last: "", used(.route, "172.30.0.0/23")) == "172.30.2.0/24")
   }
+
+  @Test func aJoiningMachinesDomainMustMatchOnlyAPublishedOne() throws {
+    var (plan, cluster) = (RangePlan(), ClusterNetwork.standard)
+    plan.agent["cluster-domain"] = "own.example"
+    #expect(try plan.join(cluster) { _ in [] }.domain == "own.example")
+    cluster.agent["cluster-domain"] = "corp.example"
+    #expect(throws: StartFailure.self) { try plan.join(cluster) { _ in [] } }
+    #expect(try RangePlan().join(cluster) { _ in [] }.domain == "corp.example")
+  }
 }

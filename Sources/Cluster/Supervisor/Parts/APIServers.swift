@@ -64,6 +64,14 @@ struct APIServers: Part {
 }
 
 extension ClusterShape {
+  /// The cluster's network with the flags that the next start would apply again. Following the cluster against them
+  /// would restart the machine for ever.
+  func withOwnFlags(_ published: ClusterNetwork) -> ClusterNetwork {
+    var plan: RangePlan = options.rangePlan(isWorker: false)
+    if (try? MachineState(directory: directory))?.publishedVirtualIP != nil { plan.virtualIPSetting = nil }
+    return plan.applied(to: published)
+  }
+
   /// Saves what this machine must take from the cluster's network.
   ///
   /// - Throws: `Reconfigured`, if that is anything.

@@ -15,6 +15,7 @@ struct MemberIdentity: Part {
     guard let store = shape.state.store, let id = store.memberID, let last = store.peerURL, let url = shape.peerURL,
       !store.peers.isEmpty
     else { return }
+    try StoreCredentials(directory: shape.directory).ensure(address: shape.address)
     // A copy may have taken this machine's place while it was off, so the peers are asked at every start.
     var lists: [MemberList] = await Self.lists(at: store.peers, of: shape.directory)
     if lists.isEmpty, last != url {

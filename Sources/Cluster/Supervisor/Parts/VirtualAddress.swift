@@ -18,6 +18,7 @@ final class VirtualAddress: Part {
   /// On the Node of a machine that may hold the address. Controllers publish it for Ingresses and LoadBalancers.
   private static let annotation: String = "martlet.io/virtual-ip"
   private static let check: (interval: Duration, timeout: Duration) = (.seconds(1), .seconds(2))
+  private static let firstElection: Duration = .seconds(15)
   /// keepalived must not keep the address for a `martlet up` that was killed. The subshell sees that by its input's end.
   private static let script: String = #"exec 3<&0; (read _ <&3; kill 0) & exec "$@" 3<&-"#
 
@@ -130,6 +131,18 @@ final class VirtualAddress: Part {
   func waitUntilReady() async throws {}
 
   func finishStart() async throws {
+    // The kubeconfig names the address, and a first keepalived listens for three seconds before it takes that.
+    if checks != nil, let address = shape.virtualIP {
+      let end: ContinuousClock.Instant = .now + Self.firstElection
+      try await processes.wait("virtual IP", "\(address)", while: .now < end) {
+        await HTTPProbe.isListening(host: "\(address)", port: shape.apiPorts[0])
+      }
+      if .now >= end {
+        say(
+          "warning: the API doesn't answer at the virtual IP; see {log}",
+          metadata: ["log": "\(shape.logPath(Self.name))"])
+      }
+    }
     guard !shape.isWorker, shape.network.virtualIPSetting != nil, let node = shape.nodes.first else { return }
     let address: String? = checks != nil && node.slot == nil ? shape.virtualIP?.description : nil
     var annotations: Value = [:]

@@ -228,7 +228,7 @@ struct NodeAccessTests {
     }
   }
 
-  @Test("A node that leaves returns with its taints and protected labels, until an administrator deletes it")
+  @Test("A node that leaves returns with its taints and labels, until an administrator deletes it")
   func leaving() async throws {
     try await withClients { clients in
       let taint: Value = ["key": "suspect", "value": "yes", "effect": "NoSchedule"]
@@ -248,7 +248,7 @@ struct NodeAccessTests {
         try await clients.leave.delete(.nodes, name: "node-1")
         let back = try await clients.agent.create(.nodes, registration)
         #expect(back["spec"] == ["taints": [taint, notReady], "providerID": "own"])
-        #expect(back["metadata"]["labels"] == ["node-restriction.kubernetes.io/trust": "low"])
+        #expect(back["metadata"]["labels"] == ["node-restriction.kubernetes.io/trust": "low", "rack": "a"])
         #expect(back["metadata"]["ownerReferences"].isNull)
       }
       try await clients.admin.delete(.nodes, name: "node-1")
