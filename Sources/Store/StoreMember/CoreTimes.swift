@@ -1,3 +1,4 @@
+import Foundation
 import Replica
 
 /// The kernel's counters of the cores that this process may run on.
@@ -9,9 +10,10 @@ struct CoreTimes {
   private var throttlings: UInt64 = 0
 
   init(reading read: (String) -> String?) {
-    func lines(_ path: String, beginning prefix: String) -> [[Substring]] {
-      (read(path) ?? "").utf8.split(separator: UInt8(ascii: "\n")).filter { $0.starts(with: prefix.utf8) }
-        .map { Substring($0).split(whereSeparator: \.isWhitespace) }
+    // This module isn't optimized, so Foundation does the work for each byte.
+    func lines(_ path: String, beginning prefix: String) -> [[String]] {
+      (read(path) ?? "").components(separatedBy: "\n").filter { $0.hasPrefix(prefix) }
+        .map { $0.components(separatedBy: $0.hasPrefix("Cpus") ? "\t" : " ") }
     }
     let allowed: [[Int]] = (lines("/proc/self/status", beginning: "Cpus_allowed_list:").first?.last ?? "")
       .split(separator: ",").map { $0.split(separator: "-").compactMap { Int($0) } }

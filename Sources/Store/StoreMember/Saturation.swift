@@ -57,6 +57,13 @@ struct Saturation {
   /// Whether the last sample reached the bounds that applied to it.
   private var wasReached: Bool = false
 
+  /// Whether the verdict on a sample depends on the cores' idle share, which is costly to read.
+  func needsIdlePercent(_ threads: [ThreadTimes], inNanoseconds elapsed: UInt64) -> Bool {
+    let bounds: Bounds = isSaturated ? .ending : .beginning
+    return threads.contains { bounds.areReached(by: $0, idlePercent: 0, inNanoseconds: elapsed) }
+      && !threads.contains { bounds.areReached(by: $0, idlePercent: 100, inNanoseconds: elapsed) }
+  }
+
   /// Takes what each thread has done since the last sample.
   ///
   /// - Parameter idlePercent: the share of that time in which the member could have had a core.

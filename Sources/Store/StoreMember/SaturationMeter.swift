@@ -34,11 +34,12 @@ enum SaturationMeter {
       let elapsed: UInt64 = now.nanoseconds(since: last.at)
       let isQuiet: Bool = (used - last.cpuNanoseconds) * 100 < elapsed * Limits.quietPercent
       let times: [String: Saturation.ThreadTimes] = isQuiet ? [:] : read(files)
+      let sample: [Saturation.ThreadTimes] = times.compactMap { file, new in lastTimes[file].map(new.since) }
       let cores: CoreTimes? =
-        isQuiet ? nil : CoreTimes { (try? Disk.read($0)).map { String(decoding: $0, as: UTF8.self) } }
+        saturation.needsIdlePercent(sample, inNanoseconds: elapsed)
+        ? CoreTimes { (try? Disk.read($0)).map { String(decoding: $0, as: UTF8.self) } } : nil
       saturation.sampled(
-        times.compactMap { file, new in lastTimes[file].map(new.since) },
-        idlePercent: lastCores.flatMap { cores?.idlePercent(since: $0) } ?? 0, inNanoseconds: elapsed)
+        sample, idlePercent: lastCores.flatMap { cores?.idlePercent(since: $0) } ?? 0, inNanoseconds: elapsed)
       replica.batchWait = saturation.isSaturated ? wait : .zero
       (last, lastTimes, lastCores) = ((now, used), times, cores)
     }
