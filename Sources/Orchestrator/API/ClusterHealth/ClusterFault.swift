@@ -32,7 +32,7 @@ public struct ClusterFault: Sendable {
 
   /// The controllers repeat a failure's event every half hour, and report its end.
   ///
-  /// - Parameter events: those with the reasons `ApplyManifestFailed` and `AppliedManifest`.
+  /// - Parameter events: those with the reasons `ApplyManifestFailed` and `ManifestRecovered`.
   public static func ofManifests(_ events: [Value], now: Timestamp) -> [ClusterFault] {
     var seen: Set<String?> = []
     return Events.newestFirst(events).filter { seen.insert($0["involvedObject"]["name"].string).inserted }

@@ -47,8 +47,6 @@ public actor ManifestController {
     var awaitsPruning: Bool = false
     /// The number of consecutive failures.
     var failedAttempts = 0
-    /// Whether an event has reported a failure, and none yet its end. The cluster's verdict reads these events.
-    var hasReportedFailure: Bool = false
     var told: [String] = []
     var toldAt = ContinuousClock.now
   }
@@ -70,6 +68,8 @@ public actor ManifestController {
   /// The files as they were at the start.
   private let initial: [String: ManifestFolder.Version]
   private var files: [String: File] = [:]
+  /// The files whose failure an event has reported.
+  private var failing: Set<String> = []
   /// The files that are changing or open for writing, each with the tick at which that was first seen.
   private var unfinished: [String: Int] = [:]
   private var informers: [ResourceType: (informer: Informer, task: Task<Void, Never>)] = [:]
@@ -126,6 +126,7 @@ public actor ManifestController {
       log.warning("{details}", metadata: ["msg": "a manifest needs attention", "details": "\(message)"])
       events.record(ManifestRecord(file: name).configMap, .warning, reason: "ManifestBeingWritten", message: message)
     }
+    for name in failing where files[name] == nil { noteRecovery(of: name) }
     for (name, file) in files {
       if let failure = file.failure { tell([failure], of: name, reason: "ApplyManifestFailed", record: .null) }
     }
@@ -251,6 +252,7 @@ public actor ManifestController {
         \(name) is not applied from \(folder.path): a file of this name was written or deleted later, possibly on \
         another machine. Make the files identical, or touch the one that should apply
         """
+      noteRecovery(of: name)
       tell([problem], of: name, reason: "ManifestSuperseded", record: attempt.stored)
     } catch {
       fail(name, error)
@@ -260,17 +262,13 @@ public actor ManifestController {
 
   private func conclude(_ name: String, _ attempt: ManifestSync) {
     files[name]?.applied = attempt.applied
-    let hasRecovered: Bool = attempt.failures.isEmpty && files[name]?.hasReportedFailure == true
-    if hasRecovered { files[name]?.hasReportedFailure = false }
-    if attempt.changed + attempt.pruned > 0 || hasRecovered {
+    if attempt.changed + attempt.pruned > 0 {
       let message = "\(name): \(attempt.changed) created or changed, \(attempt.pruned) pruned"
       log.info("applied the manifest {details}", metadata: ["details": "\(message)"])
-      let record: Value = attempt.stored.isNull ? ManifestRecord(file: name).configMap : attempt.stored
-      events.record(record, .normal, reason: "AppliedManifest", message: message)
-      // A failure that outlasts a change is reported again, after that change.
-      if !attempt.failures.isEmpty { files[name]?.told = [] }
+      events.record(attempt.stored, .normal, reason: "AppliedManifest", message: message)
     }
     guard attempt.failures.isEmpty else { return retry(name, attempt.failures, record: attempt.stored) }
+    noteRecovery(of: name)
     files[name]?.failedAttempts = 0
     files[name]?.dueTick = attempt.conflicts.isEmpty ? nil : ticks + Limits.longestPauseTicks
     files[name]?.awaitsPruning = attempt.hasLeftovers
@@ -296,13 +294,20 @@ public actor ManifestController {
     if before > 0 { tell(problems, of: name, reason: "ApplyManifestFailed", record: record) }
   }
 
+  /// The cluster's verdict reads the events, so the end of a failure needs one too.
+  private func noteRecovery(of name: String) {
+    guard failing.remove(name) != nil else { return }
+    events.record(
+      ManifestRecord(file: name).configMap, .normal, reason: "ManifestRecovered", message: "\(name) no longer fails")
+  }
+
   /// Reports a file's problems in the log and as Events, unless the same problems were reported recently.
   ///
   /// - Parameter record: the record's ConfigMap, or null if the caller doesn't have it.
   private func tell(_ problems: [String], of name: String, reason: String, record: Value) {
     guard let file = files[name], problems != file.told || .now - file.toldAt > Limits.reminder else { return }
     files[name]?.told = problems
-    if reason == "ApplyManifestFailed" { files[name]?.hasReportedFailure = true }
+    if reason == "ApplyManifestFailed" { failing.insert(name) }
     files[name]?.toldAt = .now
     for problem in problems.prefix(Limits.problems) {
       let message = problem.keepingEnds(within: Limits.problemCharacters)

@@ -22,7 +22,7 @@ extension PageEndpoints {
       .compactMap { .ofLeader($0, now: now) }
     let events: ArraySlice<StoredObject> = (try? await list("events", in: "kube-system", by: user).objects) ?? []
     found += ClusterFault.ofManifests(
-      events.filter { ["ApplyManifestFailed", "AppliedManifest"].contains($0.fields["reason"]) }.map(
+      events.filter { ["ApplyManifestFailed", "ManifestRecovered"].contains($0.fields["reason"]) }.map(
         \.valueWithoutManagers),
       now: now)
     if namespace.isEmpty {
