@@ -32,7 +32,7 @@ import Testing
 
   @Test func `a claim must be bound, the pod's own, and usable on this node`() async throws {
     let (folder, log) = (TestFolder(), Logger(label: "test"))
-    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: try .untrusted()) {
+    let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: .untrusted()) {
       HTTPResponse(status: 200, fields: [:], body: .bytes(Self.object(at: $0.target.path, directory: folder.path).json))
     }
     let port = try await listener.bind()

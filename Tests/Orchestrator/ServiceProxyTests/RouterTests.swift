@@ -1,13 +1,10 @@
-import Crypto
 import Foundation
 import HTTPServer
 import KubeAPI
 import KubeClient
 import Logging
-import PKI
-import SwiftASN1
+import TestKit
 import Testing
-import X509
 
 @testable import ServiceProxy
 
@@ -28,10 +25,8 @@ import X509
   @Test func `a new proxy serves old external IPs, then answers health checks, and reports a taken port`() async throws
   {
     let (steps, sink) = AsyncStream<String>.makeStream()
-    let (leaf, key) = try CertificateAuthority(commonName: "ca", now: Date(), validity: 3_600)
-      .issue(.init(commonName: "api", hosts: ["127.0.0.1"], isServer: true), now: Date(), validity: 3_600)
     let tls = TLSSettings(
-      certificateChain: try leaf.serializeAsPEM().pemString, privateKey: key.pemRepresentation, clientRoots: "",
+      certificateChain: UntrustedServer.certificate, privateKey: UntrustedServer.key, clientRoots: "",
       clientCertificates: .ignored)
     let listener = HTTPListener(address: "127.0.0.1", port: 0, tls: tls) { request in
       if request.target.path.hasSuffix("/events") {

@@ -77,6 +77,35 @@ public final class TestCertificates {
   }
 }
 
+/// A self-signed server certificate for 127.0.0.1 that nobody trusts, and its key. It is valid for a hundred years.
+///
+/// Both are constants, because unit tests don't run openssl, and `PKI` in `TestKit` would slow every test's build.
+public enum UntrustedServer {
+  public static let certificate = """
+    -----BEGIN CERTIFICATE-----
+    MIIBkDCCATagAwIBAgIUW8HeAdGzvqpm0q1FU0ZfHQjiVU4wCgYIKoZIzj0EAwIw
+    FDESMBAGA1UEAwwJdW50cnVzdGVkMCAXDTI3MDEwMzE3NDYwMFoYDzIxMjYxMjEw
+    MTc0NjAwWjAUMRIwEAYDVQQDDAl1bnRydXN0ZWQwWTATBgcqhkjOPQIBBggqhkjO
+    PQMBBwNCAATB2JADHQgBUZ5u2gg57+nS1Cn3LGKJl0Ka3Nin7jeUS0ZKfQNR4DvF
+    2os2qB6eIGtUzoEeLj1APYBcAeLrxfZWo2QwYjAdBgNVHQ4EFgQULho1xk7vA0VL
+    engyrXCiuVapvvUwHwYDVR0jBBgwFoAULho1xk7vA0VLengyrXCiuVapvvUwDwYD
+    VR0TAQH/BAUwAwEB/zAPBgNVHREECDAGhwR/AAABMAoGCCqGSM49BAMCA0gAMEUC
+    IDQfJpebiSUnJCnAjstdufYgaOHLlsZM/UpPzr5hRDKdAiEA9c13iWrqESMqhbwF
+    6oCJaTXKT/i8CHUB30D2/qoABOg=
+    -----END CERTIFICATE-----
+
+    """
+
+  public static let key = """
+    -----BEGIN PRIVATE KEY-----
+    MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgKwJgA+aDndRSSLY7
+    Mg3r0K9Y9AyWmA66/0tBfdeKVqChRANCAATB2JADHQgBUZ5u2gg57+nS1Cn3LGKJ
+    l0Ka3Nin7jeUS0ZKfQNR4DvF2os2qB6eIGtUzoEeLj1APYBcAeLrxfZW
+    -----END PRIVATE KEY-----
+
+    """
+}
+
 extension FileManager {
   fileprivate func removeItemIfThere(_ path: String) throws {
     if fileExists(atPath: path) { try removeItem(atPath: path) }
