@@ -10,6 +10,8 @@ from jobs import LOG, Job
 
 SHOWN_LINES = 60
 FAILURE = re.compile(r"^✘|Traceback|\bFAIL|\bERROR\b|Fatal error")
+# Swift Testing starts the line of a skipped or cancelled test with this arrow. So do `reportSkip` and `testkit.skips`.
+SKIP = re.compile(r"(?m)^➜ (.+)")
 
 
 def say(text: str) -> None:
@@ -45,7 +47,7 @@ def summarize(jobs: list[Job], reasons: list[str]) -> bool:
     for job in failed:
         say(f"{job.name} failed ({job.failure}); from {job.log}:")
         print(excerpt(job.output))
-    skipped = {line for job in jobs for line in re.findall(r"(?m)^➜ (.* skipped[:.].*)", job.output)}
+    skipped = {line for job in jobs for line in SKIP.findall(job.output)}
     is_complete = left_out(reasons + sorted(skipped))
     result = "FAILED: " + ", ".join(job.name for job in failed) if failed else "none failed"
     say(f"{sum(job.count or 1 for job in jobs)} tests, {result}. All output is in {LOG}")

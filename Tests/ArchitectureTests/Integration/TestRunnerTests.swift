@@ -9,7 +9,7 @@ import Testing
     let prelude = """
       import os, pathlib, sys
       os.chdir(sys.argv[1]); sys.path.insert(0, os.path.abspath("Scripts/testing"))
-      import catalog, jobs, report, run_tests, tools
+      import catalog, jobs, report, run_tests, silent_skips, tools
       os.chdir(sys.argv[2])
 
       """
@@ -22,6 +22,7 @@ import Testing
     ("echo Test run with 2 tests; exit 1", false), ("echo Test run with 2 tests; kill -9 $$", false),
     ("echo ➜ Test a skipped: excused; echo Test run with 2 tests", true),
     ("echo ➜ Test a skipped: no etcd; echo Test run with 2 tests", false),
+    ("echo ➜ Test a was cancelled: no etcd; echo Test run with 2 tests", false),
   ])
   func aSuitePassesOnlyIfAllItsTestsRan(script: String, passes: Bool) throws {
     let code = """
@@ -85,6 +86,38 @@ import Testing
       print(not any(job.failure for job in pool.ended))
       """
     #expect(try run(code).hasSuffix(passes ? "\nTrue\n" : "\nFalse\n"))
+  }
+
+  @Test func noTestEndsWithoutAReport() throws {
+    let places = try run(#"print(*silent_skips.find(pathlib.Path(sys.argv[1], "Tests")))"#)
+    #expect(places == "\n", "use #require, .enabled(if:), reportSkip or testkit.skips; see Docs/Internals/Testing.md")
+  }
+
+  @Test(arguments: [
+    ("guard isThere else { return }", 1), ("if isAbsent {\\n      return\\n    }", 1),
+    ("if Peers.etcd != nil { check() }", 1), ("guard isThere else { return reportSkip(of: a, because: b) }", 0),
+    ("guard isThere else {\\n      Issue.record()\\n      return\\n    }", 0),
+  ])
+  func aSilentSkipIsFound(statement: String, findings: Int) throws {
+    let code = """
+      pathlib.Path("A.swift").write_text("  @Test func a() {\\n    \(statement)\\n  }\\n")
+      print(len(silent_skips.find(pathlib.Path())))
+      """
+    #expect(try run(code) == "\(findings)\n")
+  }
+
+  /// The script's output is captured, because `Program.run` would pass its skip on to this suite's own log.
+  @Test func aSkipInPythonIsReported() throws {
+    let code = """
+      import contextlib, io, unittest
+      sys.path.append(sys.argv[1] + "/Tests/EndToEnd")
+      from testkit import skips
+      class Case(unittest.TestCase):
+          def test(self): self.skipTest("no tool")
+      with contextlib.redirect_stdout(io.StringIO()) as output: skips.Runner(io.StringIO()).run(Case("test"))
+      print(*report.SKIP.findall(output.getvalue()))
+      """
+    #expect(try run(code) == "__main__.Case.test skipped: no tool\n")
   }
 
   @Test func theReportShowsAFailureAmidLongOutput() throws {

@@ -15,6 +15,7 @@ import unittest
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
+from testkit import skips
 from testkit.paths import ROOT, default_program
 
 PAGES = {str(path.relative_to(ROOT)): path.read_text() for path in [*ROOT.glob("Docs/**/*.md"), ROOT / "README.md", ROOT / "SECURITY.md"]}
@@ -170,4 +171,4 @@ class Facts(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main()
+    unittest.main(testRunner=skips.Runner)

@@ -19,6 +19,7 @@ import buckets_servers
 import harness
 import images
 from cluster import CLUSTER_READY, NODE_READY, SHORT_TIMEOUTS
+from testkit import skips
 from testkit.paths import PEERS, ROOT, default_program
 
 RUN = f"""
@@ -300,4 +301,4 @@ class Procedures(unittest.TestCase):
 
 if __name__ == "__main__":
     harness.go_outside()
-    unittest.main()
+    unittest.main(testRunner=skips.Runner)

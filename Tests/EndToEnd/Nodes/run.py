@@ -12,6 +12,7 @@ import logs
 from cluster import Build
 from node_case import NodeCase
 from nodes import KINDS, KUBERNETES, Lab
+from testkit import skips
 from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
 
 
@@ -72,7 +73,7 @@ def main() -> None:
         sys.exit("there is no kubelet: run Scripts/prepare/fetch-peers, or give --kinds embedded,containerd")
     Lab.programs = arguments.programs
     harness.go_outside()
-    runner = unittest.TextTestRunner(sys.stdout, descriptions=False, verbosity=2, resultclass=TimedResult)
+    runner = skips.Runner(sys.stdout, descriptions=False, verbosity=2, resultclass=TimedResult)
     passed = True
     with harness.Site() as site:
         try:

@@ -5,7 +5,7 @@ import TestKit
 
 /// The stores that the library is tested against: the same tests for each, and one member for all tests of a kind.
 enum Stores {
-  static let all = StoreCluster.Implementation.allCases.filter { $0.program != nil }
+  static let all = StoreCluster.Implementation.allCases
 
   /// A client of a single member without TLS. Tests share the member, so each uses its own keys.
   static func lone(_ implementation: StoreCluster.Implementation) throws -> Etcd {

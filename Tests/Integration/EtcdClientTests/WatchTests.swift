@@ -101,7 +101,7 @@ struct WatchTests {
     let revisions = holders.revisions.withLock { $0 }
     #expect(revisions == revisions.sorted() && Set(revisions).count == 5)
     #expect(try await etcd.withLockIfAvailable("locks/a") { _ in true } == true)
-    guard let etcdctl = Peers.etcdctl else { return }
+    let etcdctl = try #require(Peers.etcdctl)
     let endpoint = try Stores.loneEndpoint(store)
     try await etcd.withLock("locks/b") { _ in
       let other = try etcdctl.start(

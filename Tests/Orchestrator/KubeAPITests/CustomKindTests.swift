@@ -166,6 +166,7 @@ import Testing
   func formats(_ format: String, _ good: String, _ bad: String?) {
     let schema = StructuralSchema(["type": "string", "format": Value(format)])
     #expect(schema.validate(Value(good), FieldPath("spec.a")).isEmpty)
+    // Nothing is skipped: a format without a bad example accepts every string.
     guard let bad else { return }
     #expect(
       schema.validate(Value(bad), FieldPath("spec.a")).map(\.description)

@@ -20,7 +20,7 @@ struct GuideTests {
     if ProcessInfo.processInfo.environment["REWRITE"] == "1" {
       let rewritten = text[..<start] + table + text[end...]
       try String(rewritten).write(toFile: Self.path, atomically: true, encoding: .utf8)
-      return
+      return reportSkip(of: "The comparison of the table", because: "REWRITE=1 has rewritten it")
     }
     #expect(String(text[start..<end]) == table, "run this test with REWRITE=1")
   }

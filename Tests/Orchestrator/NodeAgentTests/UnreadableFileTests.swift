@@ -13,7 +13,8 @@ struct UnreadableFileTests {
   private let folder = TestFolder()
   private var paths: PodPaths { PodPaths(root: folder.path) }
 
-  @Test(.enabled(if: Disk.exists(Cgroups.root))) func onlyACgroupSettingThatTheKernelLacksIsSkipped() throws {
+  @Test(.enabled(if: Disk.exists(Cgroups.root), "there is no /sys/fs/cgroup"))
+  func onlyACgroupSettingThatTheKernelLacksIsSkipped() throws {
     let cgroup = "/../../.." + folder.path
     let settings: [(String, String, (String) throws -> Void)] = [
       ("/memory.oom.group", "1", Cgroups.version2.endTogether), ("/memory.swap.max", "0", Cgroups.version2.forbidSwap),

@@ -104,6 +104,7 @@ import Testing
     }
     #expect(decoder.table.size == finalSize)
     // Our encoder writes the same bytes, with and without Huffman codes.
+    // Nothing is skipped: the encoder's table has the default size, so the other examples don't apply to it.
     guard tableSize == 4_096 else { return }
     var encoder = HPACKEncoder(maxCachedTemplates: 8, usesHuffman: name == "C.4")
     for (block, fields) in zip(blocks, expected) {

@@ -15,6 +15,20 @@ extension Trait where Self == ConditionTrait {
   }
 }
 
+/// Reports that a part of a test doesn't run here, in the form in which Swift Testing reports a skipped test.
+///
+/// `Scripts/test` lists the reason, and CI fails unless `.ci/allowed-skips` has it. A whole test uses `.enabled(if:)`.
+public func reportSkip(of part: String, because reason: String) { writeSkip("➜ \(part) skipped: \(reason)") }
+
+/// Passes on the skips that a script reported, because tests show a program's output only after a failure.
+func forwardSkips(in output: String) {
+  guard output.withCString({ strstr($0, "➜ ") != nil }) else { return }
+  for line in output.split(separator: "\n") where line.hasPrefix("➜ ") { writeSkip(String(line)) }
+}
+
+/// The line is unbuffered and starts with a line break, so that other output can't split it or precede its arrow.
+private func writeSkip(_ line: String) { FileHandle.standardError.write(Data("\n\(line)\n".utf8)) }
+
 /// An entry of `Tests/tools.json`. `Scripts/testing/tools.py` explains the fields.
 private struct TestTool: Decodable {
   var includes: [String]?

@@ -29,8 +29,10 @@ public struct Program: Sendable {
         "\(path) \(arguments.joined(separator: " ")) did not end in \(seconds) s; it printed:\n"
           + running.output + running.errors)
     }
-    return Outcome(
-      output: running.output, errors: running.errors, status: running.status ?? -1)
+    let outcome = Outcome(output: running.output, errors: running.errors, status: running.status ?? -1)
+    forwardSkips(in: outcome.output)
+    forwardSkips(in: outcome.errors)
+    return outcome
   }
 
   /// Runs a step of a test's set-up. A status other than 0 ends the test, with the program's own message.

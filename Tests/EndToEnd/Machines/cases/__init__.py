@@ -5,6 +5,7 @@ import pkgutil
 import unittest
 
 from cluster import Build
+from testkit import skips
 
 from .case import Case
 
@@ -23,4 +24,4 @@ def run(build: Build, words: list[str], only_quick: bool) -> bool:
     if not chosen.countTestCases():
         print(f"no case has one of these words in its name: {' '.join(words)}")
         return False
-    return unittest.TextTestRunner(verbosity=2).run(chosen).wasSuccessful()
+    return skips.Runner(verbosity=2).run(chosen).wasSuccessful()

@@ -6,7 +6,9 @@ extension LocalClusterFixture {
   /// A `hostNetwork` pod that runs as root can't read the cluster's keys: not its first process, not `kubectl exec`,
   /// and not `kubectl port-forward`, whose connection the node agent makes.
   func checkThatPodsAreGuestsOfTheStore() throws {
-    guard StoreCluster.Implementation.ofOrchestrator == .martlet else { return }
+    guard StoreCluster.Implementation.ofOrchestrator == .martlet else {
+      return reportSkip(of: "The check of pods' access to the store", because: "the store is etcd")
+    }
     let port = storePorts[0]
     let range = #"{"key":"\#(Data("/registry/namespaces/default".utf8).base64EncodedString())"}"#
     func curl(_ port: Int) throws -> String {

@@ -101,7 +101,7 @@ struct NodeFeatureTests {
     guard
       FileManager.default.fileExists(atPath: "/sys/fs/cgroup/memory")
         || FileManager.default.fileExists(atPath: "/sys/fs/cgroup/memory.stat")
-    else { return }
+    else { return reportSkip(of: "kubectl top", because: "there is no memory cgroup") }
     try cluster.apply(
       """
       apiVersion: v1

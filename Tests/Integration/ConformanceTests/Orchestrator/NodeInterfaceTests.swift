@@ -6,9 +6,8 @@ import Testing
 struct NodeInterfaceTests {
   @Test("runtimes and plug-ins work through kubelet's interfaces")
   func quickCases() throws {
-    let kinds = Peers.kubernetes("kubelet") == nil ? ["--kinds", "embedded,containerd"] : []
     let script = Program(path: Peers.repository + "/Scripts/find-bugs/node-cases")
-    let outcome = try script.run(["--quick", "--binary", try #require(Peers.martlet).path] + kinds, seconds: 1200)
+    let outcome = try script.run(["--quick", "--binary", try #require(Peers.martlet).path], seconds: 1200)
     #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
   }
 }

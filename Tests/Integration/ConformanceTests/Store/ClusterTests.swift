@@ -9,6 +9,7 @@ extension StoreConformance {
     @Test func membersStatusAndHealth() throws {
       let etcd = try StoreCluster(.etcd, members: 3)
       let martlet = try StoreCluster(.martlet, members: 3)
+      if Peers.debianEtcdctl == nil { reportSkip(of: "The run with etcdctl 3.4", because: "needs etcdctl-3.4") }
       for tool in [Peers.etcdctl, Peers.debianEtcdctl].compactMap({ $0 }) {
         for command in ["member list", "endpoint health", "endpoint health --cluster"] {
           // Members publish their names after the start: for a moment, either may say "unstarted".

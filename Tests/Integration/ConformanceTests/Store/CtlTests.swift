@@ -159,6 +159,7 @@ extension StoreConformance {
       .needs("etcd"),
       arguments: [Peers.etcdctl, Peers.debianEtcdctl].compactMap { $0?.path })
     func onBoth(path: String) throws {
+      if Peers.debianEtcdctl == nil { reportSkip(of: "The run with etcdctl 3.4", because: "needs etcdctl-3.4") }
       let etcdctl = Program(path: path)
       let (first, second) = try atOnce({ try StoreCluster(.etcd) }, { try StoreCluster(.martlet) })
       let etcd = CtlSide(etcdctl, [], first)

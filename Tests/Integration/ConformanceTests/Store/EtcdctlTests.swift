@@ -12,11 +12,11 @@ extension StoreConformance {
 
     @Test(
       "The transcripts are etcd's, and three members of ours answer the same",
-      .needs("etcdctl"), arguments: files)
+      .needs("etcd", "etcdctl"), arguments: files)
     func transcripts(file: String) throws {
       // Two at a time: both wait most of the time. What is recorded anew is compared with ours in the next run.
       _ = try atOnce(
-        { if Peers.etcd != nil { try run(file, .etcd, members: 1, GoldenRunner()) } },
+        { try run(file, .etcd, members: 1, GoldenRunner()) },
         { try run(file, .martlet, members: 3, GoldenRunner(mayRewrite: false)) })
     }
 

@@ -14,6 +14,7 @@ extension StoreConformance {
       let outcome = try FaultRunProgram.program.run(["--seconds", "28", "--seed", "1"], seconds: 240)
       #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
       print(outcome.output)
+      FaultRunProgram.reportSkips(in: outcome.output)
     }
 
     @Test func damagedMembersRepairThemselves() throws {
@@ -21,6 +22,7 @@ extension StoreConformance {
       let outcome = try FaultRunProgram.program.run(flags, seconds: 300)
       #expect(outcome.status == 0, "\(outcome.output)\(outcome.errors)")
       #expect(outcome.output.contains(/\nrepairs: [1-9]/), "\(outcome.output)")
+      FaultRunProgram.reportSkips(in: outcome.output)
     }
   }
 }
@@ -36,4 +38,12 @@ enum FaultRunProgram {
       return outcome.status == 0 ? nil : outcome.output + outcome.errors
     } catch { return "\(error)" }
   }()
+
+  /// The program passes without the faults that this machine can't inject, and names them in its summary.
+  static func reportSkips(in output: String) {
+    let prefix = "skipped: "
+    for line in output.split(separator: "\n") where line.hasPrefix(prefix) {
+      reportSkip(of: "A fault of martlet-faults", because: String(line.dropFirst(prefix.count)))
+    }
+  }
 }

@@ -156,12 +156,11 @@ extension StoreConformance {
       #expect(Loopback.get(port: client, path: "/health")?.contains("HTTP/1.1 200") != true)
       let range = Loopback.get(port: http, path: "/v3/kv/range")
       #expect(range?.hasPrefix("HTTP/1.1 405") == true, "the gateway is there: \(range ?? "nothing")")
-      if let etcdctl = Peers.etcdctl {
-        for endpoint in ["unix://\(socket)", "127.0.0.1:\(client)"] {
-          let outcome = try etcdctl.run(
-            ["--endpoints", endpoint, "put", "a", "b"], environment: ["ETCDCTL_API": "3"], seconds: 10)
-          #expect(outcome.output == "OK\n", "\(endpoint): \(outcome.errors)")
-        }
+      let etcdctl = try #require(Peers.etcdctl)
+      for endpoint in ["unix://\(socket)", "127.0.0.1:\(client)"] {
+        let outcome = try etcdctl.run(
+          ["--endpoints", endpoint, "put", "a", "b"], environment: ["ETCDCTL_API": "3"], seconds: 10)
+        #expect(outcome.output == "OK\n", "\(endpoint): \(outcome.errors)")
       }
     }
   }

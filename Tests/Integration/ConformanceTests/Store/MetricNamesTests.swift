@@ -118,14 +118,12 @@ extension StoreConformance {
       return result
     }
 
-    @Test("Every metric that the documents list is served by every member, with a number")
+    @Test("Every metric that the documents list is served by every member, with a number", .needs("etcdctl"))
     func names() throws {
       let cluster = try StoreCluster(.martlet, members: 3)
-      if Peers.etcdctl != nil {
-        let etcdctl = Etcdctl(endpoints: cluster.members[0].endpoint)
-        try etcdctl(["put", "a", "b"])
-        try etcdctl(["get", "a"])
-      }
+      let etcdctl = Etcdctl(endpoints: cluster.members[0].endpoint)
+      try etcdctl(["put", "a", "b"])
+      try etcdctl(["get", "a"])
       // Some count calls, and have lines for those that were made.
       func isOfCalls(_ name: String) -> Bool {
         ["grpc_", "etcd_server_client_requests", "etcd_server_request_", "etcd_server_range_"].contains {
@@ -137,7 +135,7 @@ extension StoreConformance {
       for member in cluster.members {
         _ = Loopback.get(port: member.clientPort, path: "/readyz")
         let page = try #require(Loopback.get(port: member.clientPort, path: "/metrics"))
-        for name in names where !isOfCalls(name) || Peers.etcdctl != nil && member.name == "m0" {
+        for name in names where !isOfCalls(name) || member.name == "m0" {
           let line = page.split(separator: "\n").first {
             $0.hasPrefix(name) && ($0.dropFirst(name.count).first.map { " {".contains($0) } ?? false)
           }

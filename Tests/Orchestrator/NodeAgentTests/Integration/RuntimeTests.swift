@@ -226,8 +226,8 @@ struct RuntimeTests {
     try await fixture.end()
   }
 
-  @Test func `a container over its memory limit was killed for that`() async throws {
-    guard Cgroups.detect() != .none else { return }
+  @Test(.enabled(if: Cgroups.detect() != Cgroups.none, "there are no writable cgroups"))
+  func `a container over its memory limit was killed for that`() async throws {
     let fixture = try RuntimeFixture()
     let runtime = fixture.runtime
     let pod = try await runtime.runPodSandbox(sandbox("oom"))
@@ -243,8 +243,8 @@ struct RuntimeTests {
     try await fixture.end()
   }
 
-  @Test func `a container was killed for its memory, too, if only a child of its program was`() async throws {
-    guard Cgroups.detect() != .none else { return }
+  @Test(.enabled(if: Cgroups.detect() != Cgroups.none, "there are no writable cgroups"))
+  func `a container was killed for its memory, too, if only a child of its program was`() async throws {
     let fixture = try RuntimeFixture()
     let pod = try await fixture.runtime.runPodSandbox(sandbox("parent"))
     var configuration = try await fixture.container("c", "tail /dev/zero; exit 1")
@@ -255,9 +255,9 @@ struct RuntimeTests {
     try await fixture.end()
   }
 
-  @Test func `the node's limits hold for pods that have none, and go with their flags`() async throws {
+  @Test(.enabled(if: Cgroups.detect() != Cgroups.none, "there are no writable cgroups"))
+  func `the node's limits hold for pods that have none, and go with their flags`() async throws {
     let cgroups = Cgroups.detect()
-    guard cgroups != .none else { return }
     let fixture = try RuntimeFixture()
     var limits = NodeLimits()
     (limits.milliCPU, limits.memoryBytes, limits.pids, limits.pidsPerPod) = (500, 128 << 20, 200, 10)
@@ -308,8 +308,8 @@ struct RuntimeTests {
     try await fixture.end()
   }
 
-  @Test func `a container ends as a whole when its memory runs out`() async throws {
-    guard Cgroups.detect() == .version2 else { return }
+  @Test(.enabled(if: Cgroups.detect() == Cgroups.version2, "the memory controller is not in cgroup v2"))
+  func `a container ends as a whole when its memory runs out`() async throws {
     let fixture = try RuntimeFixture()
     let pod = try await fixture.runtime.runPodSandbox(sandbox("family"))
     var configuration = try await fixture.container("c", "tail /dev/zero & sleep 1000")
@@ -720,6 +720,8 @@ extension RuntimeTests {
     let first = try #require(ProcessIdentity(file: file))
     if Cgroups.detect() != .none {
       #expect(Disk.readLine("/proc/\(first.pid)/cgroup")?.contains(fixture.cgroupParent + "/shims") == true)
+    } else {
+      reportSkip(of: "The check of the shim's cgroup", because: "there are no writable cgroups")
     }
     first.end()
     for _ in 0..<2_000 where fixture.runtime.state.withLock({ $0.sandboxes[pod]?.shim?.pid }) == first.pid {
