@@ -236,7 +236,12 @@ extension RaftCore {
       }
       return
     }
-    vote = candidate
+    // A candidate that keeps crashing forgets its back-off, and so restarts the others' longer timeouts before they end.
+    // So a member that votes for one candidate twice in a row doesn't back off either.
+    if vote == nil, leaderlessVote == candidate, leaderlessTerms > Self.longestBackoff {
+      electionTimeout = settings.electionTicks + electionTimeout % settings.electionTicks
+    }
+    (vote, leaderlessVote) = (candidate, candidate)
     electionElapsed = 0
     owedVote = candidate
     sendWhatIsDurable()
@@ -353,7 +358,7 @@ extension RaftCore {
     // Reads that were sent stay open for this term: a leader that is only slow still answers them.
     reads.failUnsent(into: &pending.failedReads)
     leader = newLeader
-    if newLeader != nil { (leaderlessPreVotes, leaderlessTerms) = (0, 0) }
+    if newLeader != nil { (leaderlessPreVotes, leaderlessTerms, leaderlessVote) = (0, 0, nil) }
   }
 
   mutating func resetElectionTimer() {

@@ -142,6 +142,8 @@ public struct RaftCore: Sendable {
   /// Pre-votes, and terms, that began since this member last knew a leader.
   var leaderlessPreVotes: Int = 0
   var leaderlessTerms: Int = 0
+  /// The candidate that got this member's last vote since then.
+  var leaderlessVote: NodeID?
 
   // MARK: As a leader
 
