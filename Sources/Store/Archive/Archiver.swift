@@ -86,6 +86,9 @@ public struct Archiver: Sendable {
   public private(set) var gap: (from: Int64, to: Int64)?
   /// The gaps that this member has yet to try to fill, oldest first.
   private var holes: [(previous: ArchiveFile, through: LogIndex)] = []
+  /// The start of the oldest gap whose last entries, but not whose first, are in this member's log. Listings begin there,
+  /// since another member may fill the gap's first part and then lose the rest.
+  private var partlyHeldGap: LogIndex?
   /// The head's run starts after this entry. It can be restored only with a snapshot from there on.
   private var runStart: LogIndex = .zero
   private var newestSnapshot: ArchiveFile?
@@ -131,6 +134,8 @@ public struct Archiver: Sendable {
   /// Whether the head can be restored.
   public var hasSnapshot: Bool { newestSnapshot.map { $0.last >= runStart } ?? false }
 
+  private var listingStart: LogIndex? { head.map { partlyHeldGap ?? $0.last } }
+
   // MARK: Steps
 
   /// - Parameter limit: the bytes that the history may take.
@@ -147,14 +152,14 @@ public struct Archiver: Sendable {
     }
     noteLeadership(status, now: now)
     let logged: UInt64 = status.counters.logBytes - logBytes
-    if now >= nextListing || !isWriter && logged >= settings.listingBytes { return .list(from: head?.last) }
+    if now >= nextListing || !isWriter && logged >= settings.listingBytes { return .list(from: listingStart) }
     if bytes <= limit {
       if let hole = holes.first { return .write(request(after: hole.previous, through: hole.through)) }
       let hasChanges: Bool = head.map { $0.last != status.appliedIndex } ?? true
       let isDue: Bool =
         hasChanges ? now >= nextWrite || isHurried || logged >= settings.fileBytes : now >= nextIdleWrite
       if isWriter, isDue {
-        return doubts > 0 && !isListingFresh ? .list(from: head?.last) : .write(request(after: head, through: nil))
+        return doubts > 0 && !isListingFresh ? .list(from: listingStart) : .write(request(after: head, through: nil))
       }
     }
     // This comes last, since listing a large bucket takes seconds.
@@ -245,7 +250,8 @@ public struct Archiver: Sendable {
     }
     head = runs.last?.newest
     let found: [(previous: ArchiveFile, through: LogIndex)] = zip(runs, runs.dropFirst()).map { ($0.newest, $1.after) }
-    holes = isWhole ? found : holes + found
+    holes = isWhole ? found : holes + found.filter { gap in !holes.contains { $0.through == gap.through } }
+    partlyHeldGap = nil
     if isWhole || runs.count > 1 {
       runStart = runs.last?.after ?? .zero
       gap = runs.count > 1 ? (runs[runs.count - 2].newest.time, runs[runs.count - 1].files[0].time) : nil
@@ -284,8 +290,9 @@ public struct Archiver: Sendable {
       pausedUntil = now.advanced(by: settings.interval / 16)
       return nil
     }
-    if request.through != nil, excerpt.isMissing {
-      holes.removeFirst()
+    if let through = request.through, excerpt.isMissing {
+      let start: LogIndex = holes.removeFirst().previous.last
+      if excerpt.firstInLog <= through { partlyHeldGap = min(partlyHeldGap ?? start, start) }
       return nil
     }
     if request.through == nil {

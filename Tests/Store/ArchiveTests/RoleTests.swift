@@ -1,8 +1,10 @@
+import MVCC
+import Persistence
 import Primitives
-import Replica
 import Testing
 
 @testable import Archive
+@testable import Replica
 
 /// Which member writes. The simulator checks what is written, and `archives.py` the real processes.
 @Suite struct RoleTests {
@@ -63,6 +65,27 @@ import Testing
     follower.files.append(.changes(12, 12, at: 120, by: 3))
     follower.status.term = Term(2)
     #expect(follower.writes(at: 2) == nil && follower.writes(at: 12) == 10 && !follower.archiver.isWriter)
+  }
+
+  @Test(arguments: [(firstInLog: 21, next: 20), (31, nil)] as [(firstInLog: UInt64, next: UInt64?)])
+  func aGapIsTriedAgainWhileTheLogHasItsEnd(firstInLog: UInt64, next: UInt64?) throws {
+    var member = Member()
+    member.files.append(.changes(30, 40, at: 400))
+    member.status.appliedIndex = LogIndex(40)
+    #expect(member.writes(at: 1) == 10)
+    let now = Instant(nanoseconds: 1_000_000_000)
+    guard case .write(let request) = member.archiver.next(member.status, limit: .max, now: now) else {
+      throw CancellationError()
+    }
+    let excerpt = LogExcerpt(
+      history: 1, applied: LogIndex(40), revision: Revision(40), stateHash: 0, firstInLog: LogIndex(firstInLog),
+      isMissing: true)
+    let read = try Archiver.Entries(of: excerpt, on: LinuxFileSystem())
+    #expect(member.archiver.content(for: request, read, confirmedAt: nil, member.status, now: now) == nil)
+    #expect(member.writes(at: 2) == nil)
+    // Another member fills the first half, and loses its disk.
+    member.files.append(.changes(10, 20, at: 200, by: 3))
+    #expect(member.writes(at: 2_000) == next)
   }
 
   @Test func aFullArchiveWaitsForASnapshotAndThenDropsWhatIsBeforeIt() {

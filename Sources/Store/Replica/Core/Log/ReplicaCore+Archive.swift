@@ -13,6 +13,8 @@ public struct LogExcerpt: Sendable {
   public let applied: LogIndex
   public let revision: Revision
   public let stateHash: UInt64
+  /// The oldest entry that the log has.
+  public let firstInLog: LogIndex
   /// Whether the log no longer has the first entry that was asked for.
   public fileprivate(set) var isMissing: Bool = false
   /// The last entry that can be read, of those that were asked for.
@@ -45,7 +47,8 @@ extension ReplicaCore {
     after index: LogIndex?, through end: LogIndex?, withPrevious: Bool, maxBytes: Int
   ) -> LogExcerpt {
     var excerpt: LogExcerpt = LogExcerpt(
-      history: cluster.history, applied: raft.applied, revision: view.revision, stateHash: view.stateHash)
+      history: cluster.history, applied: raft.applied, revision: view.revision, stateHash: view.stateHash,
+      firstInLog: wal.firstIndex)
     guard let index else { return excerpt }
     // A follower may have applied entries while its disk still holds those that they replace.
     let committed: LogIndex = min(raft.applied, raft.persistedIndex)
