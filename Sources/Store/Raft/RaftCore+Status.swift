@@ -11,6 +11,8 @@ extension RaftCore {
   public var persistedIndex: LogIndex { persistence.persistedIndex }
   /// The term of the entry at `index`, if the log still knows it.
   public func term(at index: LogIndex) -> Term? { log.term(at: index) }
+  /// Whether the newest membership is known to be committed.
+  public var isMembershipCommitted: Bool { memberships.allSatisfy { $0.index <= commit } }
   /// The voter that leadership is being handed to.
   public var leadershipTransferTarget: NodeID? { transferTarget }
 

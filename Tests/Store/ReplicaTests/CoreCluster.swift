@@ -161,6 +161,7 @@ final class CoreCluster {
           cores[member].finishLoading(disks[member].load(file))
         }
         cores[member].pump()
+        cores[member].validate()
         let effects = cores[member].takeEffects()
         if effects.isEmpty, !cores[member].hasMaintenance { continue }
         isBusy = true

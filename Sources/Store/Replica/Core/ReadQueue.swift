@@ -112,6 +112,15 @@ struct ReadQueue {
     counters.readsFailed += UInt64(expired)
   }
 
+  /// Stops the program if a read is lost or counted twice. O(rounds).
+  func validate() {
+    let queued: Int = confirmed.reduce(0) { $0 + $1.reads.count } + rounds.reduce(0) { $0 + $1.reads.count }
+    invariant(count == queued + waiting.count && count <= ReplicaLimits.pendingReads, "waiting reads are miscounted")
+    for (one, two) in zip(rounds, rounds.dropFirst()) {
+      invariant(one.context < two.context, "rounds of reads are out of order")
+    }
+  }
+
   /// - Parameter reads: in order of their deadlines.
   /// - Returns: how many there were.
   private static func giveUpExpired(in reads: inout [Waiting], now: Instant, into effects: inout Effects) -> Int {

@@ -30,6 +30,7 @@ extension ReplicaCore {
 
   @inline(__always)
   mutating func didApply(_ entry: Entry) {
+    checkApplied(entry)
     hasApplied = true
     raft.applied(through: entry.index)
     noteState(at: entry.index)

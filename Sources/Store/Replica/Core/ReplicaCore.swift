@@ -50,6 +50,8 @@ public struct ReplicaCore {
   var cluster: ClusterState
   /// The last root that readers got.
   var view: StoreView
+  /// The applied index at which the last turn left `view`.
+  private(set) var viewIndex: LogIndex = .zero
 
   // MARK: Time
 
@@ -145,6 +147,11 @@ public struct ReplicaCore {
   /// Who takes part in Raft: the newest membership in this member's log, committed or not.
   public var membership: Membership { raft.membership }
 
+  public var isMembershipCommitted: Bool { raft.isMembershipCommitted }
+
+  /// The last entry that this member knows to be on its disk, and so may have acknowledged.
+  public var persistedIndex: LogIndex { raft.persistedIndex }
+
   /// The last entry of this member's log, committed or not, written or not.
   public var lastEntry: (index: LogIndex, term: Term) {
     (raft.lastIndex, raft.term(at: raft.lastIndex) ?? .zero)
@@ -210,6 +217,7 @@ public struct ReplicaCore {
       }
     }
     report(recovered)
+    viewIndex = raft.applied
     if let memory = recovered.memory { start(within: memory, replaying: recovered.replay) }
   }
 
@@ -333,7 +341,10 @@ public struct ReplicaCore {
       unwritten.append(ready)
     }
     if effects.sends.isEmpty { effects.sends.reserveCapacity(ready.messages.count) }
-    for message in ready.messages { effects.sends.append((message.to, .raft(message))) }
+    for message in ready.messages {
+      checkBeforeSending(message)
+      effects.sends.append((message.to, .raft(message)))
+    }
     for entry in ready.committed {
       if pausesForMemory() {
         postpone(from: entry.index)
@@ -410,13 +421,14 @@ public struct ReplicaCore {
   private mutating func finishBatch() {
     if !catchUp.isReady { noteCatchUp() }
     if hasApplied || statusChanged {
-      if hasApplied { view = store.publish() }
+      if hasApplied { (view, viewIndex) = (store.publish(), raft.applied) }
       hasApplied = false
       statusChanged = false
       let status: ReplicaStatus = currentStatus()
       publishedBytes = Int(status.stateBytes)
       effects.published = (view, status)
     }
+    checkViewIsCurrent()
     reads.release(through: raft.applied, view: view, term: raft.term, into: &effects)
     if leadership.isEstablished { lessor.answerConfirmed(through: raft.applied, now: now, into: &effects) }
     if comparison.differsFrom != nil { return withholdAnswers() }

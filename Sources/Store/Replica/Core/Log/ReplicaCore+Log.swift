@@ -71,6 +71,7 @@ extension ReplicaCore {
     }
     if let start = write.startedAt { groupCommit.synced(nanoseconds: now.nanoseconds(since: start)) }
     if let ticket = write.raftTicket { raft.persisted(ticket) }
+    checkAfterLogWrite()
   }
 
   mutating func checkDiskSpace() {

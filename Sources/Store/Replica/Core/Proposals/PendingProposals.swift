@@ -78,6 +78,13 @@ struct PendingProposals {
     for sequence in entries.keys { entries[sequence]!.term = nil }
   }
 
+  /// Stops the program if a proposal is miscounted, or would never time out. O(n).
+  func validate() {
+    invariant(commands == entries.values.reduce(0) { $0 + $1.count }, "proposed commands are miscounted")
+    invariant(bytes == entries.values.reduce(0) { $0 + $1.bytes }, "proposed bytes are miscounted")
+    invariant(Set(order[orderStart...]).isSuperset(of: entries.keys), "a proposal has no deadline")
+  }
+
   private mutating func trimOrder() {
     while orderStart < order.count, entries[order[orderStart]] == nil { orderStart += 1 }
     if orderStart > 1024, orderStart * 2 > order.count {

@@ -206,6 +206,15 @@ struct ProposalQueue {
     if let entry = pending.take(firstSequence) { fail(entry, .tooManyRequests, into: &effects) }
   }
 
+  /// Stops the program if the counts that bound the queue are wrong. O(n).
+  func validate() {
+    pending.validate()
+    invariant(inboxBytes == inbox.reduce(0) { $0 + $1.commands.count }, "the inbox's bytes are miscounted")
+    invariant(inboxCommands == inbox.reduce(0) { $0 + $1.tokens.count }, "the inbox's commands are miscounted")
+    invariant(forwardedBytes == forwarded.reduce(0) { $0 + $1.cost }, "forwarded bytes are miscounted")
+    invariant(forwardedCommands == forwarded.reduce(0) { $0 + $1.count }, "forwarded commands are miscounted")
+  }
+
   /// Fails the commands whose deadline has passed. For a command that was already proposed, the outcome is unknown.
   mutating func giveUpExpired(leader: NodeID?, now: Instant, into effects: inout Effects) {
     for entry in pending.takeExpired(at: now) {

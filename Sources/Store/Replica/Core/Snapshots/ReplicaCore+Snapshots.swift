@@ -92,6 +92,7 @@ extension ReplicaCore {
       raft.applied > snapshots.newest.metadata.index || snapshots.mustReplace,
       let metadata = raft.snapshotMetadata(at: raft.applied)
     else { return }
+    checkViewIsCurrent()
     snapshots.begin()
     effects.background.append(
       .takeSnapshot(SnapshotTask(metadata: metadata, view: view, cluster: cluster.encode())))
@@ -108,6 +109,7 @@ extension ReplicaCore {
     }
     counters.snapshotsTaken += 1
     let keepFrom = snapshots.taken(summary, settings)
+    invariant(keepFrom.previous <= summary.metadata.index, "log entries are released that no snapshot covers")
     raft.snapshotTaken(summary.metadata, keepFrom: keepFrom)
     wal.release(through: keepFrom.previous)
     effects.background.append(.purgeSnapshots(keeping: snapshots.keptFiles))
