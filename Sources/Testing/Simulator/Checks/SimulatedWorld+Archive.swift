@@ -76,6 +76,7 @@ extension SimulatedWorld {
         report.archivedFiles += 1
       }
       guard isReachable else { return member.archiver.failed(now: reading) }
+      trace("\(name(position)) archives the entries after \(content.file.after) through \(content.file.last)")
       if member.archiver.wrote(content.file, bytes: bytes.count) {
         trace("\(name(position)) leaves a gap in the archive")
       }
@@ -96,6 +97,9 @@ extension SimulatedWorld {
       guard isReachable else { return member.archiver.failed(now: reading) }
       let history: UInt64 = member.archiver.history
       let listed: [ArchiveFile] = archive.files[history, default: []].filter { $0.last >= start ?? .zero }
+      trace(
+        "\(name(position)) lists the archive from \(start ?? .zero): gaps after \(ArchiveCatalog(history: history, files: listed).gapStarts)"
+      )
       member.cloneWatch =
         member.cloneWatch
         ?? CloneWatch(
@@ -110,6 +114,7 @@ extension SimulatedWorld {
     case .write(let request):
       let excerpt: LogExcerpt = request.excerpt(of: &running.core)
       guard let entries = try? Archiver.Entries(of: excerpt, on: members[position].disk) else {
+        trace("\(name(position)) can't read its log for the archive")
         return member.archiver.failed(now: reading)
       }
       member.upload = member.archiver.content(
@@ -135,6 +140,7 @@ extension SimulatedWorld {
     try archive.bucket.perform([.rename(from: written.path, to: "\(SimulatedArchive.folder)/\(file.name)")])
     member.cloneWatch?.willWrite(file)
     archive.files[history, default: []].append(file)
+    trace("member \(file.writer) archives a snapshot at \(file.last)")
     member.archiver.snapshotEnded(file, of: history)
   }
 

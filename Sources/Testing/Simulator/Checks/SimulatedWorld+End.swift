@@ -103,6 +103,7 @@ extension SimulatedWorld {
     let deadline = now.advanced(by: options.settleTime + .seconds(15 * steps))
     while let reason = whatIsUnsettled {
       guard now < deadline else { throw Violation("the members don't settle: \(reason)", now) }
+      trace("waiting, since \(reason)")
       finalizeUpgrade()
       try advance(until: now.advanced(byNanoseconds: 200_000_000))
     }
@@ -119,6 +120,8 @@ extension SimulatedWorld {
       return "the cluster is at level \(running.status.featureLevel), and all know \(commonLevel)"
     }
     let membership = running.core.membership
+    // Otherwise a majority of these voters may be none of the voters that the followers know.
+    if !running.core.isMembershipCommitted { return "the membership is not committed: \(membership)" }
     if membership.isJoint { return "the membership is joint: \(membership)" }
     for member in running.status.members where !member.isLearner && !membership.isVoter(member.id) {
       return "member \(member.id) has no vote in \(membership): \(running.core.peerStatus)"

@@ -129,6 +129,12 @@ extension SimulatedWorld {
     {
       return
     }
+    // A batch whose sync has failed may be on the disk, but nobody has heard of it from this member.
+    if let synced = members[position].syncedBeforeFailure, synced < known.lastIndex, after.lastIndex >= synced,
+      keepsVote
+    {
+      return
+    }
     // A new segment without its header leaves no tail to doubt. It may go unnoticed until something in it is promised.
     let promised: LogIndex = max(members[position].lastAccepted, members[position].damagedCommit)
     if !isExact, after.lastBatch?.path != known.lastBatch?.path, after.lastIndex >= promised,

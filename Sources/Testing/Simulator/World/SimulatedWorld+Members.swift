@@ -46,7 +46,7 @@ extension SimulatedWorld {
     // A repair's file may outlive the repair. The damage is then over, and a torn write is only that.
     let tornWriteTimeout: Duration? = tornWriteTimeout(of: position, hasTornTail: recovered.hasTornTail)
     members[position].isDamaged = recovered.isRepairing || members[position].isDamaged && recovered.hasDoubtfulTail
-    members[position].hasLostPower = false
+    (members[position].hasLostPower, members[position].syncedBeforeFailure) = (false, nil)
     if recovered.droppedTail != nil { report.doubtfulTails += 1 }
     if swarm.has(.misdirect) { members[position].olderDisk = members[position].disk.durableImage() }
     let roster = recovered.roster
@@ -115,6 +115,9 @@ extension SimulatedWorld {
       running.core.finishLoading(withDiskErrors(position, oneIn: swarm.backgroundErrorOneIn) { $0.load(file) })
     }
     running.core.pump()
+    // The check takes long, and what it finds stays wrong.
+    running.turns += 1
+    if running.turns.isMultiple(of: 64) { running.core.validate() }
     let effects = running.core.takeEffects()
     let next = running.core.conclude()
     let life = members[position].life
@@ -226,6 +229,7 @@ extension SimulatedWorld {
       throw Violation("member \(members[position].id) stopped by itself: \(failure)", now)
     }
     trace("\(name(position)) stops: \(failure)")
+    members[position].syncedBeforeFailure = members[position].running?.core.persistedIndex
     if random.oneIn(2) {
       crash(position)
     } else {

@@ -62,6 +62,8 @@ public struct SimulatedWorld {
     var lastAccepted: LogIndex = .zero
     /// How its last life ended, and what it knew then.
     var hasLostPower: Bool = false
+    /// If the member stopped because its disk failed: the last entry that it had synced.
+    var syncedBeforeFailure: LogIndex?
     var lastCommit: LogIndex = .zero
     var lastMembership: Membership?
     /// Its disk as it was at its last start or fault.
@@ -105,6 +107,7 @@ public struct SimulatedWorld {
     var overQuota: (since: Instant, turns: Int, applied: LogIndex)?
     /// When the core is free for its next turn, and what waits for that.
     var busyUntil = Instant.origin
+    var turns: Int = 0
     var waiting: [(inout ReplicaCore) -> Void] = []
     /// When the background thread is free again.
     var backgroundFreeAt = Instant.origin
