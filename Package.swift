@@ -25,6 +25,8 @@ let package = Package(
     tested("https://github.com/apple/swift-crypto", "4.5.2"),
     tested("https://github.com/apple/swift-log", "1.16.2"),
     tested("https://github.com/apple/swift-nio", "2.101.2"),
+    // `CX509` includes this package's private BoringSSL headers (`CNIOBoringSSL_*.h`), which any version may change.
+    // After raising the version, check that `CX509` compiles, and run the tests of TLS.
     tested("https://github.com/apple/swift-nio-ssl", "2.37.6"),
     // Nothing here uses its two default traits. SwiftPM passes them in a random order, which compiles it again.
     .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0", traits: []),
@@ -117,6 +119,7 @@ folder("Sources/Shared") {
   library("Prometheus")
   library("DNS").uses("CResolve Primitives")
   library("TextFiles")
+  library("YAMLReader", strict + optimizedForSize).uses("Primitives Yams")
   library("LargeFiles")
   library("Linux", looseImports + optimizedForSize).uses("HostEnvironment CLinux Primitives TextFiles NIOPosix")
   library("Diagnostics", strict + unoptimized).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
@@ -165,7 +168,7 @@ folder("Sources/Store") {
   library("StoreMember", strict + unoptimized)
     .uses("CMalloc DNS Diagnostics EtcdMessages EtcdMove EtcdProto EtcdServer EtcdStorage EtcdTransport Linux MVCC")
     .uses("PeerTransport Persistence Primitives Replica TextFiles TransportSecurity CStateHeap CThreadCache Prometheus")
-    .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix Yams Archive LargeFiles Raft")
+    .uses("SnapshotStorage Crypto Logging NIOCore NIOPosix YAMLReader Archive LargeFiles Raft")
 }
 
 folder("Sources/Orchestrator/API") {
@@ -179,7 +182,7 @@ folder("Sources/Orchestrator/API") {
   library("CommonKinds", strict + inlinable).uses("KubeAPI KubeCEL KubeSchema Primitives")
   library("KubeKinds", strict + unoptimized)
     .uses("CEL KubeAPI Primitives Patterns CommonKinds KubeDiscovery KubeSchema")
-  library("KubeYAML").uses("KubeAPI TextFiles Yams")
+  library("KubeYAML").uses("KubeAPI TextFiles YAMLReader Yams")
   library("ClusterHealth", strict + optimizedForSize).uses("KubeAPI")
   library("LocalVolumeRules", strict + optimizedForSize).uses("KubeAPI Primitives")
   library("ClusterSettings", strict + staysOnExecutor + unoptimized).uses("Primitives Crypto")
@@ -196,7 +199,7 @@ folder("Sources/Orchestrator/Network") {
   library("Reachability", strict + unoptimized).uses("IngressRules KubeAPI Primitives NIOSSL")
   library("ClusterDNS", looseImports + optimizedForSize)
     .uses("CLinux DNS HTTP1Client KubeAPI KubeClient Linux Primitives TextFiles Netfilter Prometheus Logging NIOCore")
-    .uses("NIOPosix")
+    .uses("NIOPosix ClusterHealth")
   library("ServiceProxy")
     .uses("HostEnvironment KubeAPI KubeClient Netfilter Linux Primitives NodeNetwork NIOCore NIOPosix Logging")
   library("ReverseProxy", strict + noExclusivityChecks)
@@ -214,7 +217,7 @@ folder("Sources/Orchestrator/ControlPlane") {
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Compression Prometheus IngressRules EtcdWire SPDY EventLoops CLZ4 TextFiles KubeKinds Linux ZoneInfo CEL")
     .uses("KubeClient X509 SwiftASN1 Crypto _CryptoExtras NIOCore NIOPosix NIOHTTP1 NIOSSL NIOTLS Logging CommonKinds")
-    .uses("KubeDiscovery KubeSchema TLSTrust")
+    .uses("KubeDiscovery KubeSchema TLSTrust YAMLReader")
   // The linker keeps the first copy of each helper that the compiler generates, such as the one that copies a `Value`,
   // and takes modules in alphabetical order. So the first module must be an optimized one.
   library("APICensus", strict + noExclusivityChecks + staysOnExecutor)
@@ -368,6 +371,7 @@ folder("Tests/Orchestrator") {
   tests("CELTests", data: ["Tables"]).uses("CEL Patterns")
   tests("KubeAPITests", data: ["Golden"])
     .uses("Primitives CEL KubeAPI KubeYAML TestKit KubeKinds CommonKinds KubeDiscovery KubeSchema ClusterHealth")
+    .uses("YAMLReader")
   tests("KubeClientTests")
     .uses("HostEnvironment KubeAPI HTTP1Client HTTPServer KubeClient TestKit Logging NIOCore NIOEmbedded NIOPosix")
     .uses("NIOSSL Primitives")
@@ -384,7 +388,6 @@ folder("Tests/Orchestrator") {
   tests("NodeNetworkTests").uses("NodeNetwork Primitives")
   tests("ServiceProxyTests", data: ["Golden"])
     .uses("KubeAPI KubeClient Netfilter ServiceProxy TestKit Primitives NIOCore NIOPosix Logging HTTPServer")
-    .uses("PKI SwiftASN1 X509 Crypto")
   tests("IngressTests")
     .uses("HTTP2 KubeAPI KubeClient Ingress IngressRules ReverseProxy Primitives Reachability PKI NIOCore SwiftASN1")
     .uses("X509 Crypto")
@@ -415,7 +418,7 @@ folder("Tests/Store") {
   tests("MVCCTests", data: ["Golden"]).uses("Primitives EtcdWire MVCC TestKit")
   tests("PersistenceTests", data: ["Golden"]).uses("Primitives Raft Persistence SimulatedStorage TestKit")
   tests("ReplicaTests").uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage TestKit")
-  tests("ArchiveTests").uses("Primitives EtcdWire Raft MVCC Replica Archive")
+  tests("ArchiveTests").uses("Primitives EtcdWire Raft MVCC Persistence Replica Archive")
   tests("EtcdServerTests")
     .uses("Primitives Compression EtcdWire EtcdProto MVCC Replica HTTP2 TransportSecurity EtcdServer NIOCore NIOPosix")
     .uses("NIOEmbedded NIOHTTP1 NIOTLS NIOWebSocket Logging SwiftProtobuf TestKit")

@@ -3,6 +3,7 @@ import KubeSchema
 import KubeYAML
 import Primitives
 import Testing
+import YAMLReader
 
 /// Inputs within a request's size that would overflow a number or take quadratic time.
 @Suite(.timeLimit(.minutes(60))) struct HostileInputTests {

@@ -1,6 +1,7 @@
 import KubeAPI
 import KubeYAML
 import Testing
+import YAMLReader
 
 /// The expected values are what kube-apiserver 1.34 makes of such bodies.
 @Suite("YAML") struct YAMLTests {

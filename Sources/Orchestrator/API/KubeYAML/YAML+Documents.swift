@@ -1,5 +1,6 @@
 import KubeAPI
 import TextFiles
+import YAMLReader
 
 /// Files as people save them: in any encoding of `TextFile`, with comments and several documents, or as JSON.
 extension YAML {
@@ -86,10 +87,10 @@ extension YAML {
     guard let offset = starts.firstIndex(where: { $0 != nil && $0 != UInt8(ascii: "#") }) else { return [] }
     let bytes: [UInt8] = Array(lines.joined(separator: [lineFeed])) + [lineFeed]
     if scalars == .typed, let objects = jsonObjects(in: bytes, from: first) { return objects }
-    var composer = YAMLComposer(YAMLEvents(bytes), scalars: scalars)
+    var composer = scalars.composer(of: bytes)
     let value: Value
     do throws(Failure) {
-      value = try composer.document()
+      value = try scalars.value(of: try composer.nextDocument())
       try composer.expectEnd()
     } catch {
       // The parser reports an unclosed construct only after the last line.

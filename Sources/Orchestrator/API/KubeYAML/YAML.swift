@@ -1,40 +1,20 @@
 import KubeAPI
+import YAMLReader
 import Yams
 
 /// YAML as kubectl's `--server-side` and people with curl send it to the API server, and as nodes find it in the
 /// manifests of static pods. It is read as Kubernetes reads it: YAML 1.1, turned into JSON.
 public enum YAML {
-  public enum Limits {
-    /// Aliases make a small text large. Together they may stand for as much as the greatest request has.
-    public static let aliasedBytes = 3 << 20
-  }
-
-  /// Why a text can't be taken.
-  public struct Failure: Error {
-    /// Counted from 1.
-    let line: Int
-    /// It quotes no value.
-    let problem: String
-
-    public var message: String { "yaml: line \(line): \(problem)" }
-  }
-
-  /// A key that its mapping has already. The later value counts.
-  public struct RepeatedKey: Sendable {
-    public let line: Int
-    public let key: String
-    /// As `spec.containers[0].image`.
-    public let path: String
-    /// One of the two came by a merge key, which is how defaults are overridden.
-    let isMerged: Bool
-  }
+  public typealias Limits = YAMLComposer.Limits
+  public typealias Failure = YAMLFailure
+  public typealias RepeatedKey = YAMLComposer.RepeatedKey
 
   /// Reads the first document of a text in UTF-8 or, with a byte order mark, UTF-16.
   ///
-  /// - Returns: and at most `Value.Limits.strictErrors` repeated keys.
+  /// - Returns: and at most `Limits.repeatedKeys` repeated keys.
   public static func read(_ bytes: [UInt8]) throws(Failure) -> (value: Value, repeatedKeys: [RepeatedKey]) {
-    var composer = YAMLComposer(YAMLEvents(bytes))
-    let value = try composer.document()
+    var composer: YAMLComposer = Scalars.typed.composer(of: bytes)
+    let value: Value = try Scalars.typed.value(of: try composer.nextDocument())
     return (value, composer.repeatedKeys)
   }
 

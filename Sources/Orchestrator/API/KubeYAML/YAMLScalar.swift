@@ -1,9 +1,9 @@
 import KubeAPI
+import YAMLReader
 
 /// What scalars stand for. Source: the types of YAML 1.1, as far as Kubernetes has them: no times, no base 60.
 enum YAMLScalar {
-  /// What `!!` stands for.
-  static let prefix = "tag:yaml.org,2002:"
+  private static let prefix: String = YAMLNode.Scalar.tagPrefix
 
   /// `y` and `n` are missing: they are booleans to kubectl, but earlier releases took them as texts.
   private static let words: [String: Value] = {

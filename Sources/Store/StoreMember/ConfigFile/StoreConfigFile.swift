@@ -1,7 +1,7 @@
 import Foundation
 import Primitives
 import TextFiles
-import Yams
+import YAMLReader
 
 /// etcd's configuration file: YAML whose keys are flags, and sections for TLS and sockets.
 ///
@@ -32,7 +32,11 @@ public struct StoreConfigFile {
   /// - Throws: `UsageFailure` for a file that makes no sense.
   public init(_ data: Data, path: String) throws {
     self.path = path
-    try read(StoreYAML(data, path: path))
+    guard let root = try firstDocument(of: data), !root.isNull else { return }
+    guard case .mapping(let members) = root else {
+      throw UsageFailure("--config-file \(path) must be a mapping of flags to values")
+    }
+    try read(members)
   }
 
   /// The flags that the file stands for, each as `--name=value`.
@@ -42,17 +46,48 @@ public struct StoreConfigFile {
 
   private func failure(_ reason: String) -> UsageFailure { UsageFailure("--config-file \(path): \(reason)") }
 
-  private mutating func read(_ file: StoreYAML) throws {
-    leftOut = file.passedOver
-    for (name, value) in file.entries {
+  /// Reads the file as etcd does: keys are case-insensitive, the last value of a repeated key counts, and so does only the
+  /// first document. What is ignored is reported, since the author probably meant it to count.
+  private mutating func firstDocument(of data: Data) throws -> YAMLNode? {
+    let text: String
+    do { text = try TextFile.decode(Array(data), invalidBytes: .replace) } catch {
+      throw UsageFailure("--config-file \(path) is not YAML", cause: error)
+    }
+    var composer: YAMLComposer = YAMLComposer(Array(text.utf8), ownKeysWin: true) { $0.text.lowercased() }
+    let root: YAMLNode?
+    do throws(YAMLFailure) { root = try composer.nextDocument() } catch {
+      let place: String = "line \(error.line)" + (error.column.map { ", column \($0)" } ?? "")
+      throw UsageFailure("--config-file \(path) is not YAML: \(place): \(error.problem)").caused(by: error)
+    }
+    leftOut = composer.repeatedKeys.filter { !$0.isMerged }.map {
+      (TextFile.quotedKey($0.key), "the key is repeated, and the last value is used")
+    }
+    if Self.hasMore(&composer) {
+      leftOut.append(("the content after '---'", "only the first document of the file is read"))
+    }
+    return root
+  }
+
+  /// Whether a non-empty document follows. A trailing `---` only starts an empty one.
+  private static func hasMore(_ composer: inout YAMLComposer) -> Bool {
+    do {
+      while let next = try composer.nextDocument() { if !next.isNull { return true } }
+      return false
+    } catch {
+      return true
+    }
+  }
+
+  private mutating func read(_ members: [YAMLNode.Member]) throws {
+    for (name, value) in members {
       guard let prefix = Self.sections[name] else {
         try append(name, value)
         continue
       }
       // A section of which all lines are comments.
-      if StoreYAML.isNull(value) { continue }
-      guard let section = value.mapping else { throw failure("\(name) must be a mapping") }
-      for (key, value) in StoreYAML.entries(of: section) {
+      if value.isNull { continue }
+      guard case .mapping(let section) = value else { throw failure("\(name) must be a mapping") }
+      for (key, value) in section {
         try append(flag(for: key, prefix), value)
       }
     }
@@ -64,23 +99,24 @@ public struct StoreConfigFile {
     return !prefix.isEmpty && key.hasPrefix(prefix) ? key : prefix + key
   }
 
-  private mutating func append(_ name: String, _ value: Node) throws {
+  private mutating func append(_ name: String, _ value: YAMLNode) throws {
     guard Self.isFlagName(name) else {
       throw failure("the key that begins with \(TextFile.quotedKey(name)) is not the name of a flag")
     }
-    if StoreYAML.isNull(value) {
-      try checkFolder(named: value.string ?? "", by: name)
-    } else if let sequence = value.sequence {
-      let items = sequence.filter { !StoreYAML.isNull($0) }.compactMap(\.string)
-      flags.append((name, items.joined(separator: ",")))
-    } else if let scalar = value.scalar {
+    switch value {
+    case .scalar(let scalar) where scalar.isNull: try checkFolder(named: scalar.text, by: name)
+    case .scalar(let scalar):
       // Nothing in quotes is the default, but for the token: its hash is part of every id.
-      if scalar.string.isEmpty, name != "initial-cluster-token" { return }
+      if scalar.text.isEmpty, name != "initial-cluster-token" { return }
       let isDuration = Self.durations.contains(StoreFlagTable.canonical(name))
-      let count = isDuration ? WholeNumber.decimal(ofYAML: scalar.string) : nil
-      flags.append((name, count.map { "\($0)ns" } ?? scalar.string))
-    } else {
-      throw failure("\(name) must be a value")
+      let count = isDuration ? WholeNumber.decimal(ofYAML: scalar.text) : nil
+      flags.append((name, count.map { "\($0)ns" } ?? scalar.text))
+    case .sequence(let elements):
+      let items: [String] = elements.compactMap { element in
+        if case .scalar(let scalar) = element, !scalar.isNull { scalar.text } else { nil }
+      }
+      flags.append((name, items.joined(separator: ",")))
+    case .mapping: throw failure("\(name) must be a value")
     }
   }
 

@@ -1,6 +1,7 @@
 import HTTPServer
 import KubeAPI
 import KubeYAML
+import YAMLReader
 
 extension Value.Parsed {
   /// Reads a request's body as YAML.

@@ -37,7 +37,7 @@ final class YAMLEvents {
     input.deallocate()
   }
 
-  func next() throws(YAML.Failure) -> Event {
+  func next() throws(YAMLFailure) -> Event {
     while true {
       var event = yaml_event_t()
       guard yaml_parser_parse(parser, &event) == 1 else { throw failure }
@@ -63,13 +63,14 @@ final class YAMLEvents {
 
   private static func text(_ pointer: UnsafeMutablePointer<UInt8>?) -> String? { pointer.map { String(cString: $0) } }
 
-  private var failure: YAML.Failure {
+  private var failure: YAMLFailure {
+    let problem: String = parser.pointee.problem.map { String(cString: $0) } ?? "invalid YAML"
+    let mark: yaml_mark_t = parser.pointee.problem_mark
+    guard parser.pointee.error == YAML_READER_ERROR else {
+      return YAMLFailure(line: mark.line + 1, column: mark.column + 1, problem: problem)
+    }
     // For an invalid character, libyaml reports only the byte offset, not the line.
-    let line =
-      parser.pointee.error == YAML_READER_ERROR
-      ? input.prefix(parser.pointee.problem_offset).count { $0 == UInt8(ascii: "\n") }
-      : parser.pointee.problem_mark.line
-    let problem: UnsafePointer<CChar>? = parser.pointee.problem
-    return YAML.Failure(line: line + 1, problem: problem.map { String(cString: $0) } ?? "invalid YAML")
+    let lineEnds: Int = input.prefix(parser.pointee.problem_offset).count { $0 == UInt8(ascii: "\n") }
+    return YAMLFailure(line: lineEnds + 1, problem: problem)
   }
 }
