@@ -4,7 +4,23 @@ import Foundation
 ///
 /// Keys, algorithms and the meaning of claims are the caller's: the store has etcd's, the API server Kubernetes'.
 /// Source: RFC 7515, section 7.1.
-public enum CompactJWS {
+public struct CompactJWS: Sendable {
+  /// The header and the claims are JSON. Neither may be trusted before the signature is checked.
+  public let header: Data
+  public let claims: Data
+  public let signature: Data
+  /// The bytes that the signature covers.
+  public let signed: Data
+
+  /// Splits a token into its parts; nil if it is malformed.
+  public init?(_ token: [UInt8]) {
+    let parts: [ArraySlice<UInt8>] = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
+    guard parts.count == 3, let header = Base64URL.decode(parts[0]), let claims = Base64URL.decode(parts[1]),
+      let signature = Base64URL.decode(parts[2])
+    else { return nil }
+    (self.header, self.claims, self.signature, signed) = (header, claims, signature, Data(token[..<parts[1].endIndex]))
+  }
+
   /// Makes a token.
   ///
   /// - Parameters:
@@ -14,18 +30,5 @@ public enum CompactJWS {
   public static func sign(header: Data, claims: Data, signature: (Data) throws -> Data) rethrows -> String {
     let signed = Base64URL.encode(header) + "." + Base64URL.encode(claims)
     return signed + "." + Base64URL.encode(try signature(Data(signed.utf8)))
-  }
-
-  /// The claims of a token, as JSON; nil unless it is well-formed and `isValid` accepts it.
-  ///
-  /// - Parameter isValid: checks that the header names the caller's algorithm, and the signature of the signed bytes.
-  public static func verifiedClaims(
-    of token: [UInt8], isValid: (_ header: Data, _ signature: Data, _ signed: Data) -> Bool
-  ) -> Data? {
-    let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-    guard parts.count == 3, let header = Base64URL.decode(parts[0]), let signature = Base64URL.decode(parts[2]),
-      isValid(header, signature, Data(token[..<parts[1].endIndex]))
-    else { return nil }
-    return Base64URL.decode(parts[1])
   }
 }

@@ -129,11 +129,11 @@ public struct JSONWebTokens: Sendable {
 
   /// Whom a token names, and until when it is good; nil for one that wasn't signed here or isn't valid now.
   package func verify(_ token: [UInt8], now: Date) -> (caller: AuthCaller, expires: Date)? {
-    let claims = CompactJWS.verifiedClaims(of: token) { head, signature, signed in
-      // The algorithm is ours to choose, never the token's.
-      Self.object(head)?["alg"] as? String == method.rawValue && isValid(signature, for: signed)
-    }
-    return claims.flatMap { Self.caller(inClaims: $0, now: now) }
+    // The algorithm is ours to choose, never the token's.
+    guard let parts = CompactJWS(token), Self.object(parts.header)?["alg"] as? String == method.rawValue,
+      isValid(parts.signature, for: parts.signed)
+    else { return nil }
+    return Self.caller(inClaims: parts.claims, now: now)
   }
 
   /// Whom a token's claims name, and until when; nil where they say neither, or aren't valid now.

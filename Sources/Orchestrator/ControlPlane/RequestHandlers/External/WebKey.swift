@@ -74,13 +74,8 @@ package struct WebToken: Sendable {
   let signed: Data
 
   package init?(_ text: String) {
-    guard text.utf8.count <= Limits.bytes else { return nil }
-    var parts = (header: Data(), signature: Data(), signed: Data())
-    let body = CompactJWS.verifiedClaims(of: Array(text.utf8)) {
-      parts = ($0, $1, $2)
-      return true
-    }
-    guard let body, let header = try? Value(json: Array(parts.header)), let claims = try? Value(json: Array(body))
+    guard text.utf8.count <= Limits.bytes, let parts = CompactJWS(Array(text.utf8)),
+      let header = try? Value(json: Array(parts.header)), let claims = try? Value(json: Array(parts.claims))
     else { return nil }
     (self.header, self.claims, signature, signed) = (header, claims, parts.signature, parts.signed)
   }
