@@ -3,11 +3,8 @@ import Linux
 import Primitives
 import Prometheus
 
-/// How a member's archive of changes in one place is doing. Times are seconds since 1970.
-///
-/// The member keeps it in its data directory. Readers judge it by their own clock, so a member that hangs or has died
-/// shows as overdue.
-public struct ArchiveStatus: Codable, Equatable, Sendable {
+/// How a member's archive of changes in one place is doing.
+public struct ArchiveStatus: BackupProgress {
   public struct Gap: Codable, Equatable, Sendable {
     public var from: Int64
     public var to: Int64
@@ -30,7 +27,6 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
     public init() {}
   }
 
-  /// The folder or the `s3://` URL.
   public let destination: String
   /// The name of the folder in which the cluster's files are; nil before the archive has begun.
   public var history: String?
@@ -43,7 +39,6 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
   public var gap: Gap?
   /// Whether the archive can't begin because some members run an older release.
   public var waitsForUpgrade: Bool = false
-  /// Why the last attempt failed; nil if it didn't.
   public var error: String?
   public var overdueAfter: Int64
   /// Nil before the first trial restore.
@@ -53,7 +48,9 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
     (self.destination, self.overdueAfter) = (destination, overdueAfter)
   }
 
-  public func isOverdue(at now: Int64) -> Bool { now > overdueAfter }
+  public var times: [Int64?] {
+    [checked, newestChange, gap?.from, gap?.to, verification?.attempted, verification?.restorable]
+  }
 
   /// Whether the last trial restore has found that the archive can't be restored.
   public var isUnrestorable: Bool { verification.map { $0.error != nil && !$0.isInconclusive } ?? false }
@@ -82,21 +79,14 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
   /// The file isn't synced: it is written every few seconds, and again at each start. Blocks.
   public func write(in directory: String, isBucket: Bool) throws {
     try Disk.write(
-      Array(JSONEncoder().encode(self)), to: Self.path(in: directory, isBucket: isBucket), isDurable: false)
+      file(), to: Self.path(in: directory, isBucket: isBucket), isDurable: false)
   }
 
   public static func remove(in directory: String, isBucket: Bool) { unlink(path(in: directory, isBucket: isBucket)) }
 
   /// One member's status; nil if its file is missing or malformed.
   public static func read(ofMember directory: String, isBucket: Bool) -> ArchiveStatus? {
-    guard let bytes = try? Disk.read(path(in: directory, isBucket: isBucket)),
-      let status = try? JSONDecoder().decode(Self.self, from: Data(bytes))
-    else { return nil }
-    let times: [Int64?] = [
-      status.checked, status.newestChange, status.gap?.from, status.gap?.to, status.verification?.attempted,
-      status.verification?.restorable,
-    ]
-    return times.allSatisfy { (0..<1 << 60).contains($0 ?? 0) } ? status : nil
+    (try? Disk.read(path(in: directory, isBucket: isBucket))).flatMap { ArchiveStatus(file: Data($0)) }
   }
 
   /// The status of the folder and of the bucket, as far as they are used. Where a machine has several members, that of
@@ -117,25 +107,31 @@ public struct ArchiveStatus: Codable, Equatable, Sendable {
     let now: Int64 = SnapshotSchedule.now
     let all: [ArchiveStatus] = read(in: directory, now: now)
     guard !all.isEmpty else { return }
-    func add(_ name: String, _ help: String, _ value: (ArchiveStatus) -> Int64?) {
-      page.family("martlet_archive_" + name, "gauge", help)
-      for status in all {
-        let labels: String = PrometheusText.labels([("destination", status.destination)])
-        if let value = value(status) { page.sample("martlet_archive_" + name, labels, "\(value)") }
-      }
-    }
-    add("newest_change_age_seconds", "The age of the newest archived change, where it is written.") { status in
+    let metrics: ProgressMetrics<Self> = ProgressMetrics(
+      prefix: "martlet_archive_", reports: all.map { (PrometheusText.labels([("destination", $0.destination)]), $0) })
+    metrics.add("newest_change_age_seconds", "The age of the newest archived change, where it is written.", to: &page) {
+      status in
       status.isWriter ? status.newestChange.map { max(now - $0, 0) } : nil
     }
-    add("newest_change_timestamp_seconds", "The time of the newest change that is known to be archived.") {
+    metrics.add(
+      "newest_change_timestamp_seconds", "The time of the newest change that is known to be archived.", to: &page
+    ) {
       $0.newestChange ?? 0
     }
-    add("gap_end_timestamp_seconds", "When the newest gap in the archive ended; 0 without one.") { $0.gap?.to ?? 0 }
-    add("failing", "Whether the last attempt to archive failed.") { $0.error == nil ? 0 : 1 }
-    add("verified_timestamp_seconds", "The newest moment that a trial restore has reached; 0 before the first.") {
+    metrics.add("gap_end_timestamp_seconds", "When the newest gap in the archive ended; 0 without one.", to: &page) {
+      $0.gap?.to ?? 0
+    }
+    metrics.add(
+      "verified_timestamp_seconds", "The newest moment that a trial restore has reached; 0 before the first.", to: &page
+    ) {
       $0.verification?.restorable ?? 0
     }
-    add("verification_failing", "Whether the last trial restore failed.") { $0.verification?.error == nil ? 0 : 1 }
-    add("overdue", "Whether changes have stopped reaching the archive.") { $0.isOverdue(at: now) ? 1 : 0 }
+    metrics.add("verification_failing", "Whether the last trial restore failed.", to: &page) {
+      $0.verification?.error == nil ? 0 : 1
+    }
+    metrics.addHealth(
+      failing: "Whether the last attempt to archive failed.",
+      overdue: "Whether changes have stopped reaching the archive.",
+      at: now, to: &page)
   }
 }

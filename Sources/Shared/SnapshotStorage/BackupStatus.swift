@@ -3,28 +3,23 @@ import Linux
 import Primitives
 import Prometheus
 
-/// How a machine's scheduled backups are doing. Times are seconds since 1970.
-///
-/// The schedule keeps it in the data directory. Metrics and `martlet doctor` judge that file by their own clock, so a
-/// schedule that hangs or has died shows as overdue.
-public struct BackupStatus: Codable, Equatable, Sendable {
+/// How a machine's scheduled backups are doing.
+public struct BackupStatus: BackupProgress {
   public static let fileName: String = "backup-status.json"
   /// The range of the grace period in seconds. A backup is overdue after one interval of the schedule, clamped to this
   /// range.
   private static let grace: ClosedRange<Int64> = 5...3600
 
-  /// The folder or the `s3://` URL that a backup must reach.
   public var destination: String
   /// The bucket's server; nil for a folder.
   var server: String?
   /// When the next outstanding backup was, or will be, due.
   public private(set) var due: Int64 = 0
-  private var overdueAfter: Int64 = 0
+  public private(set) var overdueAfter: Int64 = 0
   /// The time of the newest local snapshot.
   var lastSaved: Int64?
   /// The time of the newest snapshot that has reached the destination.
   public private(set) var lastSuccess: Int64?
-  /// Why the last attempt failed; nil if it didn't.
   public private(set) var error: String?
   private var failures: Int = 0
 
@@ -33,7 +28,7 @@ public struct BackupStatus: Codable, Equatable, Sendable {
     expect(at: due, schedule)
   }
 
-  public func isOverdue(at now: Int64) -> Bool { now > overdueAfter }
+  public var times: [Int64?] { [due, lastSaved, lastSuccess] }
 
   mutating func expect(at time: Int64, _ schedule: SnapshotSchedule) {
     due = time
@@ -63,14 +58,14 @@ public struct BackupStatus: Codable, Equatable, Sendable {
   /// Nil where no backups are scheduled.
   public static func read(in directory: String) throws -> BackupStatus? {
     guard let text = try SecretFiles(directory: directory).read(fileName) else { return nil }
-    guard let status = try? JSONDecoder().decode(Self.self, from: Data(text.utf8)),
-      [status.due, status.lastSaved ?? 0, status.lastSuccess ?? 0].allSatisfy({ (0..<1 << 60).contains($0) })
-    else { throw StartFailure("\(directory)/\(fileName) is damaged; the next start or backup writes it again") }
+    guard let status = BackupStatus(file: Data(text.utf8)) else {
+      throw StartFailure("\(directory)/\(fileName) is damaged; the next start or backup writes it again")
+    }
     return status
   }
 
   func write(in directory: String) throws {
-    try SecretFiles(directory: directory).write(Self.fileName, bytes: Array(JSONEncoder().encode(self)))
+    try SecretFiles(directory: directory).write(Self.fileName, bytes: file())
   }
 
   /// Removes the status file. Called when starting without a schedule, since no backup is due then.
@@ -78,14 +73,15 @@ public struct BackupStatus: Codable, Equatable, Sendable {
 
   public static func addMetrics(of directory: String, to page: inout PrometheusText) {
     guard let status = try? read(in: directory) else { return }
-    func add(_ name: String, _ type: String, _ help: String, _ value: Int64) {
-      page.family("martlet_backup_" + name, type, help)
-      page.sample("martlet_backup_" + name, "", "\(value)")
+    let metrics: ProgressMetrics<Self> = ProgressMetrics(prefix: "martlet_backup_", reports: [("", status)])
+    metrics.add("last_success_timestamp_seconds", "When the last good backup was taken.", to: &page) {
+      $0.lastSuccess ?? 0
     }
-    add("last_success_timestamp_seconds", "gauge", "When the last good backup was taken.", status.lastSuccess ?? 0)
-    add("failures_total", "counter", "Failed attempts at a scheduled backup.", Int64(status.failures))
-    add("failing", "gauge", "Whether the last attempt failed.", status.error == nil ? 0 : 1)
-    add(
-      "overdue", "gauge", "Whether a scheduled backup is overdue.", status.isOverdue(at: SnapshotSchedule.now) ? 1 : 0)
+    metrics.add("failures_total", type: "counter", "Failed attempts at a scheduled backup.", to: &page) {
+      Int64($0.failures)
+    }
+    metrics.addHealth(
+      failing: "Whether the last attempt failed.", overdue: "Whether a scheduled backup is overdue.",
+      at: SnapshotSchedule.now, to: &page)
   }
 }
