@@ -63,7 +63,8 @@ struct DNSCommand: AsyncParsableCommand {
     let name = try nodeName?.lowercased() ?? NodeName.ofThisMachine()
     let services = Informer(.services, client: client, log: log)
     let names = ClusterNameService(
-      domain: clusterDomain.lowercased(), resolver: try upstream.resolver(), services: services, client: client,
+      domain: clusterDomain.lowercased(), nodeName: name, resolver: try upstream.resolver(), services: services,
+      client: client,
       logger: log)
     let (opened, sink) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     let isServing: @Sendable () -> Void = {
@@ -84,7 +85,7 @@ struct DNSCommand: AsyncParsableCommand {
           if let fixed {
             await names.run(address: fixed, port: port, isServing: isServing)
           } else {
-            await names.run(nodeName: name, port: port, isServing: isServing)
+            await names.runAtGateway(port: port, isServing: isServing)
           }
         }
         guard let handover else { return }

@@ -34,10 +34,25 @@ public struct ClusterFault: Sendable {
   ///
   /// - Parameter events: those with the reasons `ApplyManifestFailed` and `ManifestRecovered`.
   public static func ofManifests(_ events: [Value], now: Timestamp) -> [ClusterFault] {
+    lasting(events, within: .seconds(1_900), now: now).map {
+      ClusterFault(headline: "A manifest can't be applied", cause: $0)
+    }
+  }
+
+  /// - Parameter events: those of `UpstreamOutage`.
+  public static func ofUpstreamDNS(_ events: [Value], now: Timestamp) -> [ClusterFault] {
+    lasting(events, within: UpstreamOutage.repetition + .seconds(30), now: now).map {
+      ClusterFault(
+        headline: "Names outside the cluster can't be resolved",
+        cause: $0 + ". Check that machine's /etc/resolv.conf, --resolv-conf and --stub-domain.")
+    }
+  }
+
+  /// For each object whose newest event is a warning, its message. An older warning has lost its reporter.
+  private static func lasting(_ events: [Value], within age: Duration, now: Timestamp) -> [String] {
     var seen: Set<String?> = []
     return Events.newestFirst(events).filter { seen.insert($0["involvedObject"]["name"].string).inserted }
-      .filter { $0["type"] == "Warning" && now.since(Events.time(of: $0)) < .seconds(1_900) }
-      .map { ClusterFault(headline: "A manifest can't be applied", cause: $0["message"].string ?? "") }
+      .filter { $0["type"] == "Warning" && now.since(Events.time(of: $0)) < age }.map { $0["message"].string ?? "" }
   }
 
   public static func missing(namespace: String) -> ClusterFault {

@@ -19,10 +19,13 @@ public final class ClusterNameService: Sendable {
   private let services: Informer
   private let slices: Informer
   private let server: NameServer
+  private let nodeName: String
   private let logger: Logger
 
   /// The caller runs `services`.
-  public init(domain: String, resolver: NodeResolver, services: Informer, client: APIClient, logger: Logger) {
+  public init(
+    domain: String, nodeName: String, resolver: NodeResolver, services: Informer, client: APIClient, logger: Logger
+  ) {
     let slices = Informer(.endpointSlices, client: client, log: logger)
     slices.addIndex(Self.byService) { slice in
       let service = slice["metadata"]["labels"]["kubernetes.io/service-name"].string
@@ -42,6 +45,7 @@ public final class ClusterNameService: Sendable {
       slices.isSynced ? true : await fetched.fetch(ObjectKey(namespace: $0, name: $1))
     }
     self.client = client
+    self.nodeName = nodeName
     self.services = services
     self.slices = slices
     self.logger = logger
@@ -80,9 +84,9 @@ public final class ClusterNameService: Sendable {
     sink.finish()
   }
 
-  /// Serves at the gateway address of a Node's pod CIDR. An agent started with `--pod-cidr` writes that CIDR to its
+  /// Serves at the gateway address of the Node's pod CIDR. An agent started with `--pod-cidr` writes that CIDR to its
   /// Node.
-  public func run(nodeName: String, port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
+  public func runAtGateway(port: Int = 53, isServing: @escaping @Sendable () -> Void = {}) async {
     let (addresses, sink) = AsyncStream.makeStream(of: IPAddress.self, bufferingPolicy: .bufferingNewest(1))
     let nodes = Informer(.nodes, client: client, fieldSelector: FieldSelector.text(name: nodeName), log: logger)
     nodes.addHandler { change in
@@ -101,6 +105,10 @@ public final class ClusterNameService: Sendable {
       let without = "endpoints are fetched on demand for DNS queries"
       group.addTask { [client, slices, logger] in
         if await client.waitUntilAllowed(toList: .endpointSlices, without: without, log: logger) { await slices.run() }
+      }
+      group.addTask { [client, server, nodeName, logger] in
+        let events: EventRecorder = EventRecorder(client: client, component: "cluster-dns", host: nodeName, log: logger)
+        await UpstreamReporter(forwarder: server.forwarder, node: nodeName, events: events).run()
       }
       await services.waitUntilSynced()
       if await client.isAllowed(toList: .endpointSlices) { await slices.waitUntilSynced() }

@@ -22,6 +22,9 @@ final class Forwarder: Sendable {
   private let start: ContinuousClock.Instant = .now
   private let pending: Atomic<Int> = Atomic(0)
   private let cache: Mutex<DomainNameCache> = Mutex(DomainNameCache())
+  /// Each name that none of its servers answered; only the newest waits.
+  let unanswered: (stream: AsyncStream<String>, continuation: AsyncStream<String>.Continuation) =
+    AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   private let health: Mutex<UpstreamHealth<SocketAddress>> = Mutex(UpstreamHealth())
 
   init(resolver: NodeResolver, port: Int, group: any EventLoopGroup, logger: Logger) {
@@ -48,7 +51,17 @@ final class Forwarder: Sendable {
       if isStream, isTruncated, let whole = try? await askAtLength(server, own) { response = whole }
       return Array(query.prefix(2) + response.dropFirst(2))
     }
+    unanswered.continuation.yield(name)
     return nil
+  }
+
+  /// Probes the servers that are now configured for a name.
+  ///
+  /// - Returns: their addresses if none of them answers; otherwise nothing.
+  func silentServers(for name: String) async -> [String] {
+    let servers: [SocketAddress] = servers(for: name)
+    for server in servers where await exchange(DomainNameQuery.question("", .zone), with: server) != nil { return [] }
+    return servers.compactMap(\.ipAddress)
   }
 
   private func servers(for name: String) -> [SocketAddress] {

@@ -38,7 +38,7 @@ final class NameServer: Sendable {
   /// Fetches a service's endpoints where no cache has them; false where that failed.
   private let fetchEndpoints: @Sendable (_ namespace: String, _ name: String) async -> Bool
   /// Whom to ask for names that aren't the cluster's.
-  private let forwarder: Forwarder
+  let forwarder: Forwarder
   private let idleTimeout: Duration
   private let group: any EventLoopGroup
   private let logger: Logger

@@ -20,11 +20,14 @@ extension PageEndpoints {
     let now: Timestamp = .now
     var found: [ClusterFault] = await objects("leases.coordination.k8s.io", in: "kube-system", by: user)
       .compactMap { .ofLeader($0, now: now) }
-    let events: ArraySlice<StoredObject> = (try? await list("events", in: "kube-system", by: user).objects) ?? []
+    func events(_ reasons: String..., in namespace: String) async -> [Value] {
+      ((try? await list("events", in: namespace, by: user).objects) ?? [])
+        .filter { reasons.contains($0.fields["reason"] ?? "") }.map(\.valueWithoutManagers)
+    }
     found += ClusterFault.ofManifests(
-      events.filter { ["ApplyManifestFailed", "ManifestRecovered"].contains($0.fields["reason"]) }.map(
-        \.valueWithoutManagers),
-      now: now)
+      await events("ApplyManifestFailed", "ManifestRecovered", in: "kube-system"), now: now)
+    found += ClusterFault.ofUpstreamDNS(
+      await events(UpstreamOutage.began, UpstreamOutage.ended, in: "default"), now: now)
     if namespace.isEmpty {
       found += await objects("namespaces", by: user).compactMap { .ofNamespace($0, now: now) }
     } else {

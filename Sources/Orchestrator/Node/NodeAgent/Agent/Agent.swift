@@ -311,7 +311,8 @@ public final class Agent: Sendable {
       }
       if settings.clusterDNS == nil, let address = environment.names.flatMap({ IPAddress($0.server) }) {
         let names = ClusterNameService(
-          domain: settings.clusterDomain, resolver: settings.resolver, services: services, client: client,
+          domain: settings.clusterDomain, nodeName: settings.nodeName, resolver: settings.resolver, services: services,
+          client: client,
           logger: logger)
         group.addTask { await names.run(address: address) }
       }
