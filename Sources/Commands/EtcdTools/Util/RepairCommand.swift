@@ -32,15 +32,16 @@ struct RepairCommand: AsyncParsableCommand {
   @Option(help: "The member's id in hexadecimal, if it can't be read from the files.")
   var member: String?
 
-  @Option(help: "The member's peer URLs, separated by commas, to add it with if the cluster no longer lists it.")
+  @Option(
+    help:
+      "The member's peer URLs, separated by commas, if the cluster no longer lists it (default: those in its files).")
   var peerUrls: String?
 
   @OptionGroup var options: CtlOptions
 
   private static let majorityAdvice: String =
     "a repair needs a running majority of the members. If too many are lost or damaged, find the best log with "
-    + "'martlet util salvage --dry-run', restart its member once with --force-new-cluster, and run this command again "
-    + "with --peer-urls"
+    + "'martlet util salvage --dry-run', restart its member once with --force-new-cluster, and run this command again"
 
   func run() async throws {
     do { try await repair() } catch let error as PersistenceError { throw StartFailure(cause: error) }
@@ -66,18 +67,13 @@ struct RepairCommand: AsyncParsableCommand {
       throw StartFailure("the members could not be listed: \(error); \(Self.majorityAdvice)").caused(by: error)
     }
     let old = cluster.members.first { $0.id == id }
-    let removed: Etcdserverpb_Member? = peerUrls.map { urls in
-      .with { member in
-        member.name = files.lastPosition?.members.first { $0.id == NodeID(id) }?.name ?? "NAME"
-        member.peerUrls = urls.split(separator: ",").map(String.init)
-      }
-    }
     // One that it doesn't have may have been removed by hand, or by a repair that was cut short.
     guard old != nil || owner == ClusterIdentity(cluster: cluster.header.clusterID, member: NodeID(id)) else {
       throw StartFailure(
         "the cluster has no member \(GoText.member(id)): add it with 'martlet ctl member add' and a new data "
           + "directory")
     }
+    let replaced: Etcdserverpb_Member = try old ?? removedMember(id, among: files.lastPosition?.members ?? [])
 
     let kept: String
     do {
@@ -93,11 +89,6 @@ struct RepairCommand: AsyncParsableCommand {
         .caused(by: error)
     }
     try files.keepAside(until: nil)
-    guard let old = old ?? removed else {
-      throw StartFailure(
-        "member \(GoText.member(id)) had been removed before, and its files are now kept in \(kept): add it again "
-          + "with 'martlet ctl member add NAME --peer-urls=URLS'")
-    }
     CtlOutput.line("removed member \(GoText.member(id)); its files are kept in \(kept)")
     let added: Etcdserverpb_MemberAddResponse
     do {
@@ -105,18 +96,18 @@ struct RepairCommand: AsyncParsableCommand {
         try await client.call(
           "Cluster/MemberAdd",
           Etcdserverpb_MemberAddRequest.with {
-            $0.peerUrls = old.peerUrls
-            $0.isLearner = old.isLearner
+            $0.peerUrls = replaced.peerUrls
+            $0.isLearner = replaced.isLearner
           })
       }
     } catch {
       throw StartFailure(
-        "the member could not be added again (\(error)): add it with 'martlet ctl member add \(old.name) "
-          + "--peer-urls=\(old.peerUrls.joined(separator: ","))'"
+        "the member could not be added again (\(error)): add it with 'martlet ctl member add \(replaced.name) "
+          + "--peer-urls=\(replaced.peerUrls.joined(separator: ","))'"
       ).caused(by: error)
     }
     let members = added.members.flatMap { member in
-      member.peerUrls.map { "\(member.id == added.member.id ? old.name : member.name)=\($0)" }
+      member.peerUrls.map { "\(member.id == added.member.id ? replaced.name : member.name)=\($0)" }
     }
     try files.prepareJoin(
       ClusterIdentity(cluster: cluster.header.clusterID, member: NodeID(added.member.id)),
@@ -128,6 +119,17 @@ struct RepairCommand: AsyncParsableCommand {
       "added member \(GoText.member(added.member.id)); start it with the flags it had, with or without these:")
     CtlOutput.line(
       "  --initial-cluster-state existing --initial-cluster \(members.joined(separator: ","))")
+  }
+
+  /// What to add again for a member that the cluster no longer lists.
+  private func removedMember(_ id: UInt64, among saved: [ClusterMember]) throws -> Etcdserverpb_Member {
+    let known: ClusterMember? = saved.first { $0.id == NodeID(id) }
+    guard let urls = peerUrls?.split(separator: ",").map(String.init) ?? known?.peerURLs else {
+      throw StartFailure(
+        "the cluster no longer lists member \(GoText.member(id)), and its files don't have its peer URLs: give "
+          + "--peer-urls. Nothing was changed")
+    }
+    return .with { ($0.name, $0.peerUrls) = (known?.name ?? "NAME", urls) }
   }
 
   /// What is wrong with the files; nil if nothing is.

@@ -156,8 +156,8 @@ extension StoreConformance {
       }
     }
 
-    @Test("A member whose log is damaged is repaired from the others, as a new member")
-    func repair() throws {
+    @Test("A member whose log is damaged is repaired from the others, as a new member", arguments: [false, true])
+    func repair(isRemoved: Bool) throws {
       let cluster = try StoreCluster(members: 3)
       let all = Etcdctl(endpoints: cluster.endpoints)
       for index in 0..<10 { try all(["put", "key-\(index)", "value"]) }
@@ -178,6 +178,7 @@ extension StoreConformance {
       try handle.write(contentsOf: Data("KEY".utf8))
       try handle.close()
       let before = try memberIDs(Etcdctl(endpoints: others))
+      if isRemoved { try Etcdctl(endpoints: others)(["member", "remove", before[0]]) }
       // An earlier repair was cut short when it had moved the log, but not the snapshots.
       let files = FileManager.default
       for folder in [data, "\(data)/wal"] {
