@@ -73,6 +73,7 @@ struct UpCommand: AsyncParsableCommand {
     JoinCredential.hideInThisProcess()
     let options = try UpOptions(self)
     if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
+    try ServiceDisk.checkMount(of: options.directory)
     if machine.service {
       var arguments: [String] = Array(CommandLine.arguments.dropFirst())
       // The service reads the file at each start, but other commands look for its data directory in its arguments.

@@ -11,19 +11,36 @@ import Primitives
 public enum ServiceDisk {
   private static let fileName: String = "last-data-dir"
   private static let path: String = ServiceSettings.folder + "/" + fileName
+  /// Names the mount point of the file system that held the directory.
+  private static let mountFileName: String = "last-data-mount"
+  private static let mountPath: String = ServiceSettings.folder + "/" + mountFileName
   /// Set for the `martlet up` of the service.
   private static let variable: String = "MARTLET_SERVICE"
+
+  private static let remedy: String =
+    "Mount its disk, or restore a backup. To found an empty cluster there, delete \(path)"
+
+  private static func hasVanished(_ directory: String) throws -> Bool {
+    try Disk.ifPresent(Disk.read(path)) == Array(directory.utf8)
+      && !Disk.exists("\(directory)/\(DataDirectory.lockFile)")
+  }
+
+  /// Refuses a typed `martlet up` in the mount point of the service's missing disk. If the disk is there, the operator
+  /// has emptied the directory, and wants an empty cluster.
+  public static func checkMount(of directory: String) throws {
+    guard geteuid() == 0, try hasVanished(directory), let former = NodeFiles.text(mountPath),
+      former != "/", !MountTable.isMountPoint(former)
+    else { return }
+    throw StartFailure("the service has run in \(directory), but nothing is mounted at \(former). \(remedy)")
+  }
 
   /// Returns when the service may start. Blocks.
   public static func wait(for directory: String) throws {
     setenv(variable, "1", 1)
-    guard try Disk.ifPresent(Disk.read(path)) == Array(directory.utf8) else { return }
     for second in 0... {
-      if Disk.exists("\(directory)/\(DataDirectory.lockFile)") { return }
+      guard try hasVanished(directory) else { return }
       if second % 60 == 0 {
-        let reason: String =
-          "waiting for \(directory): the service has run there, but its files are missing. Mount its disk, or restore a "
-          + "backup. To found an empty cluster there, delete \(path) and restart the service"
+        let reason: String = "waiting for \(directory): the service has run there, but its files are missing. \(remedy)"
         printNow("martlet: " + reason)
         Readiness.notify("STATUS=" + reason)
       }
@@ -40,6 +57,8 @@ public enum ServiceDisk {
     do {
       let files: SecretFiles = SecretFiles(directory: ServiceSettings.folder)
       try files.prepare(mode: 0o755)
+      let mount: String = try MountTable.holder(of: directory)
+      if NodeFiles.text(mountPath) != mount { try files.write(mountFileName, mount) }
       if NodeFiles.text(path) != directory { try files.write(fileName, directory) }
     } catch {
       say(
@@ -47,5 +66,8 @@ public enum ServiceDisk {
     }
   }
 
-  static func forget() { unlink(path) }
+  static func forget() {
+    unlink(path)
+    unlink(mountPath)
+  }
 }

@@ -23,6 +23,17 @@ public enum MountTable {
     return places(below: real, in: String(decoding: try read(), as: UTF8.self))
   }
 
+  /// The mount point of the file system that holds a path, or would hold it if it were created.
+  public static func holder(of path: String) throws(SystemError) -> String {
+    var existing: Substring = path[...]
+    while !existing.isEmpty, Disk.realPath(String(existing)) == nil {
+      existing = existing[..<(existing.lastIndex(of: "/") ?? existing.startIndex)]
+    }
+    let real: String = (Disk.realPath(String(existing)) ?? "") + "/"
+    let all: [String] = places(below: "", in: String(decoding: try read(), as: UTF8.self))
+    return all.filter { real.hasPrefix($0 + "/") }.max() ?? "/"
+  }
+
   /// Whether something is mounted at a path. The mounted file system isn't asked.
   public static func isMountPoint(_ path: String) -> Bool {
     guard let slash = path.lastIndex(of: "/"), let parent = Disk.realPath(String(path[..<slash])) else { return false }
