@@ -17,10 +17,9 @@ enum K3sKeys {
   /// By the items of `disable`. Martlet installs no RuntimeClasses, and its metrics API yields to a metrics-server.
   private static let disabled: [String: [String]] = [
     "traefik": ["--no-ingress"], "servicelb": ["--extra-config=controllers.load-balancer=false"], "runtimes": [],
-    "metrics-server": [],
+    "metrics-server": [], "local-storage": ["--extra-config=apiserver.local-storage-class=false"],
   ]
   private static let advice: [(beginning: String, text: String)] = [
-    ("local-storage", "the class 'local' is made only in a cluster without a StorageClass; remove this item"),
     ("coredns", "new pods ask your own CoreDNS once the Service kube-dns has a selector; remove this item"),
     (
       "flannel-backend", "use 'pod-network' with vxlan or routes, or with cni in place of none; traffic isn't encrypted"

@@ -111,6 +111,9 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Enable API Priority and Fairness: priority levels share both in-flight limits and queue the excess.")
   var enablePriorityAndFairness = true
 
+  @Option(help: "Create the default StorageClass 'local' in a cluster that has no StorageClass.")
+  var localStorageClass: Bool = true
+
   @Option(help: "How long to keep serving after a stop signal, while reporting not ready.")
   var shutdownDelayDuration = "0s"
 
@@ -240,6 +243,7 @@ struct APIServerCommand: AsyncParsableCommand {
     configuration.mostReads = maxRequestsInflight
     configuration.mostWrites = maxMutatingRequestsInflight
     configuration.usesPriorityAndFairness = enablePriorityAndFairness
+    configuration.makesStorageClass = localStorageClass
     guard defaultNotReadyTolerationSeconds >= 0, defaultUnreachableTolerationSeconds >= 0 else {
       throw UsageFailure("the default toleration times must not be negative")
     }

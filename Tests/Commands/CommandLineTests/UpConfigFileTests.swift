@@ -68,6 +68,7 @@ import Testing
     #expect(all.flags.noIngress && all.flags.noNetworkPolicy && all.extra["node"] == ["--max-pods=9"])
     #expect(all.extra["apiserver"] == ["--service-node-port-range=80-9000", "--write-kubeconfig-mode=0644"])
     #expect(all.extra["controllers"] == ["--load-balancer=false"])
+    #expect(try options("disable: local-storage").extra["apiserver"] == ["--local-storage-class=false"])
     let error = #expect(throws: (any Error).self) {
       try options("flannel-backend: none\ntoken: secret\ndisable: coredns")
     }

@@ -109,6 +109,8 @@ public final class KubeAPIServer: Sendable {
     /// Whether the server makes what people expect to find and it doesn't need itself: the standard roles and
     /// bindings, the priority levels of requests, the APIServices, and what servers of other groups read.
     public var makesStandardObjects = true
+    /// Whether a cluster without a StorageClass gets the class `local`.
+    public var makesStorageClass: Bool = true
     /// Adds to `/metrics` what the machine's other parts report.
     public var addMetrics: @Sendable (inout PrometheusText) -> Void = { _ in }
     /// The state of the machine's scheduled backups, as `Verdict` takes it.
@@ -492,7 +494,8 @@ public final class KubeAPIServer: Sendable {
       reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRanges: serviceRanges,
       health: health, address: address, port: listener.boundPort ?? configuration.port,
       report: ClusterBuilds.report(of: configuration), publishesAddress: configuration.publishesAddress && isReachable,
-      makesStandardObjects: configuration.makesStandardObjects, authorityPEM: credentials.pki?.authorityPEM,
+      makesStandardObjects: configuration.makesStandardObjects, makesStorageClass: configuration.makesStorageClass,
+      authorityPEM: credentials.pki?.authorityPEM,
       extensionAuthentication: credentials.extensionAuthentication, now: environment.now, logger: logger)
   }
 

@@ -40,6 +40,7 @@ struct Bootstrap: Sendable {
   /// Whether the server's address is one of the endpoints.
   let publishesAddress: Bool
   let makesStandardObjects: Bool
+  let makesStorageClass: Bool
   /// The authority that signs here, in PEM. Nil where somebody else made it, who also tells of it in `cluster-info`.
   let authorityPEM: String?
   /// What servers of other groups read: see `ServerCredentials`.
@@ -156,7 +157,7 @@ struct Bootstrap: Sendable {
         ])
     }
     health.noteFinished(.priorityClasses)
-    if try await !hasStorageClass() {
+    if makesStorageClass, try await !hasStorageClass() {
       try await ensure("storage.k8s.io/v1", "storageclasses", StorageClassView.local)
     }
     if makesStandardObjects {
