@@ -74,6 +74,23 @@ function requestOf({ spec }, name) {
   return (own(spec) || Math.max(peak, running)) + quantity(spec.overhead?.[name]);
 }
 
+/** When a pod began to owe readiness, as `PodHealth.waitingSince` on the server has it; Infinity if it owes none. */
+function waitingSince(pod) {
+  const hasCompleted = pod.spec.restartPolicy !== 'Always'
+    && pod.status?.containerStatuses?.some((each) => each.state?.terminated);
+  if (hasCompleted) return Infinity;
+  const begun = containersOf(pod).map(({ spec, status, role }) => {
+    const { running, terminated } = status?.state ?? {};
+    if (terminated) return Date.parse(terminated.finishedAt) || 0;
+    if (!running || status.ready) return 0;
+    if (role === 'Init container' && spec.restartPolicy !== 'Always') return Infinity;
+    const { initialDelaySeconds = 0, periodSeconds = 0, failureThreshold = 0 } = spec.startupProbe ?? {};
+    const allowed = initialDelaySeconds + periodSeconds * failureThreshold + (spec.readinessProbe?.initialDelaySeconds ?? 0);
+    return Date.parse(running.startedAt) + 1000 * allowed || 0;
+  });
+  return Math.max(Date.parse(conditionOf(pod, 'Ready')?.lastTransitionTime ?? pod.metadata.creationTimestamp), ...begun);
+}
+
 export function podState(pod) {
   const { phase, reason, message } = pod.status ?? {};
   const containers = containersOf(pod).filter(({ role }) => role !== 'Debug container');
@@ -92,10 +109,7 @@ export function podState(pod) {
   if (conditionOf(pod, 'Ready')?.status === 'True') return state('good', 'Running');
   if (pod.spec.schedulingGates?.length) return state('busy', 'Gated', 'It has scheduling gates.');
   if (!pod.spec.nodeName) return state('busy', 'Waiting', 'It has no node yet.');
-  const since = conditionOf(pod, 'Ready')?.lastTransitionTime ?? pod.metadata.creationTimestamp;
-  const hasCompleted = pod.spec.restartPolicy !== 'Always'
-    && pod.status?.containerStatuses?.some((each) => each.state?.terminated);
-  if (!hasCompleted && Date.now() - new Date(since) > GRACE) {
+  if (Date.now() - waitingSince(pod) > GRACE) {
     return state('bad', phase === 'Running' ? 'Not ready' : 'Stuck');
   }
   return state('busy', phase === 'Running' ? 'Not ready' : 'Starting');
