@@ -3,9 +3,6 @@ import KubeClient
 import Primitives
 
 extension Kubeconfig {
-  public static let searchHelp: String =
-    "Kubeconfig file (default: $KUBECONFIG, or the data directory's, or ~/.kube/config)."
-
   /// Finds the kubeconfig of a command that a person types. `$KUBECONFIG` may list files, as for kubectl.
   ///
   /// - Parameter prefersHome: whether `~/.kube/config` comes before a data directory that wasn't named.

@@ -13,10 +13,10 @@ struct RemoveCommand: AsyncParsableCommand {
   @Argument(help: "The name of the machine's node.")
   var name: String
 
-  @OptionGroup var administrator: AdministratorFlags
+  @OptionGroup var cluster: KubeconfigFlags
 
   func run() async throws {
-    let (directory, path) = try administrator.find()
+    let (directory, path) = try cluster.findAdministrator()
     try await MachineRemoval(directory: directory).remove(name, by: TokenCommand.connect(path).0)
   }
 }

@@ -16,7 +16,7 @@ struct StatusCommand: AsyncParsableCommand {
     commandName: "status", abstract: "Show the cluster's machines, store and backups, and what is failing.",
     discussion: """
       Exits with 1 if something is failing, or if the API can't be reached. Applications that are still starting don't \
-      count as failing.
+      count as failing. \(KubeconfigFlags.fallbackHelp)
 
         martlet status
         martlet status -n shop -o json
@@ -39,7 +39,7 @@ struct StatusCommand: AsyncParsableCommand {
     } catch {
       // After a power cut the API server starts only once the store has a leader.
       var headlines: [String] = [Self.reason(for: error)]
-      if let own = try? DataDirectory.administrator(dataDir: cluster.dataDir, kubeconfig: cluster.kubeconfig) {
+      if let own = try? cluster.findAdministrator() {
         headlines += await StoreMembership.leaderlessErrors(directory: own.directory).map { "Store member \($0)" }
       }
       status = ["verdict": "unknown", "headlines": Value(headlines)]

@@ -24,7 +24,7 @@ struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
       commandName: "create", abstract: "Create a token and print it.")
 
-    @OptionGroup var administrator: AdministratorFlags
+    @OptionGroup var cluster: KubeconfigFlags
 
     @Option(help: "Lifetime of the token; 0 never expires.")
     var ttl = "24h0m0s"
@@ -43,7 +43,7 @@ struct TokenCommand: ParsableCommand {
       guard let life = GoDuration.parse(ttl), life >= .zero else {
         throw UsageFailure("--ttl must be a duration such as 24h0m0s, or 0, not '\(ttl)'")
       }
-      let (directory, kubeconfig) = try administrator.find()
+      let (directory, kubeconfig) = try cluster.findAdministrator()
       let (client, configuration) = try TokenCommand.connect(kubeconfig)
       let command =
         printJoinCommand ? try JoinCommand(configuration, directory: directory, isControlPlane: controlPlane) : nil
@@ -82,10 +82,10 @@ struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
       commandName: "list", abstract: "List the tokens.")
 
-    @OptionGroup var administrator: AdministratorFlags
+    @OptionGroup var cluster: KubeconfigFlags
 
     func run() async throws {
-      let (client, _) = try TokenCommand.connect(administrator.find().kubeconfig)
+      let (client, _) = try TokenCommand.connect(cluster.findAdministrator().kubeconfig)
       let list = try await TokenCommand.reporting {
         try await client.list(
           .secrets, namespace: BootstrapToken.namespace, fieldSelector: "type=bootstrap.kubernetes.io/token")
@@ -116,7 +116,7 @@ struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
       commandName: "delete", abstract: "Delete a token.")
 
-    @OptionGroup var administrator: AdministratorFlags
+    @OptionGroup var cluster: KubeconfigFlags
 
     @Argument(help: "The token, or its ID: the six characters before the dot.")
     var token: String
@@ -126,7 +126,7 @@ struct TokenCommand: ParsableCommand {
       guard id.count == 6, id.allSatisfy({ TokenCommand.letters.contains($0) }) else {
         throw UsageFailure("'\(token)' is not a token: expected six characters before the dot")
       }
-      let (client, _) = try TokenCommand.connect(administrator.find().kubeconfig)
+      let (client, _) = try TokenCommand.connect(cluster.findAdministrator().kubeconfig)
       try await TokenCommand.reporting {
         try await client.delete(.secrets, namespace: BootstrapToken.namespace, name: BootstrapToken.prefix + id)
       }

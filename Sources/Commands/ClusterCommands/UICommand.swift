@@ -9,7 +9,7 @@ struct UICommand: AsyncParsableCommand {
     commandName: "ui", abstract: "Print a link that opens the cluster's web UI in a browser.",
     discussion: """
       The link works once, within 10 minutes. Whoever opens it has the rights of the kubeconfig's user for 8 hours, or \
-      until that user's token or certificate expires.
+      until that user's token or certificate expires. \(KubeconfigFlags.fallbackHelp)
 
         martlet ui
         martlet ui --kubeconfig viewer.kubeconfig

@@ -20,18 +20,18 @@ struct VersionCommand: ParsableCommand {
       commandName: "show",
       abstract: "Print this build's version, the cluster's version, and the machines that need an upgrade.")
 
-    @OptionGroup var administrator: AdministratorFlags
+    @OptionGroup var cluster: KubeconfigFlags
 
     func run() async throws {
       printNow(Martlet.configuration.version)
       // A worker has no administrator's credentials, and a fresh machine no cluster.
-      let isNamed: Bool = administrator.kubeconfig ?? administrator.dataDir != nil
-      guard isNamed || (try? Disk.exists(administrator.find().kubeconfig)) == true else { return }
+      let isNamed: Bool = cluster.kubeconfig ?? cluster.dataDir != nil
+      guard isNamed || (try? Disk.exists(cluster.findAdministrator().kubeconfig)) == true else { return }
       // This needs no API server, which a failed upgrade may have cost.
-      if let upgrade = UpgradeStatus.read(in: try administrator.find().directory) {
+      if let upgrade = UpgradeStatus.read(in: try cluster.findAdministrator().directory) {
         printNow("Upgrade: \(upgrade.summary).")
       }
-      let report: Value = try await ask(administrator, "cannot read the cluster's version") {
+      let report: Value = try await ask(cluster, "cannot read the cluster's version") {
         try await $0.get(VersionEndpoint.path)
       }
       let (served, newest): (String, String) = (report["version"].string ?? "", report["newestVersion"].string ?? "")
@@ -55,11 +55,11 @@ struct VersionCommand: ParsableCommand {
     @Argument(help: "The new version.")
     var version: String = KubernetesVersion.newest.description
 
-    @OptionGroup var administrator: AdministratorFlags
+    @OptionGroup var cluster: KubeconfigFlags
 
     func run() async throws {
       let version: KubernetesVersion = try EmulationFlags.parse(version, as: "the version")
-      let answer: Value = try await ask(administrator, "cannot raise the version to \(version)") {
+      let answer: Value = try await ask(cluster, "cannot raise the version to \(version)") {
         try await $0.post("\(VersionEndpoint.path)?to=\(version)")
       }
       print("The cluster serves Kubernetes \(answer["version"].string ?? ""). Running nodes follow within 20 seconds.")
@@ -78,9 +78,9 @@ struct VersionCommand: ParsableCommand {
   }
 
   private static func ask(
-    _ administrator: AdministratorFlags, _ failure: String, _ request: (APIClient) async throws -> Value
+    _ cluster: KubeconfigFlags, _ failure: String, _ request: (APIClient) async throws -> Value
   ) async throws -> Value {
-    let client: APIClient = try TokenCommand.connect(administrator.find().kubeconfig).0
+    let client: APIClient = try TokenCommand.connect(cluster.findAdministrator().kubeconfig).0
     do { return try await request(client) } catch let error as StatusError where [404, 405].contains(error.code) {
       throw StartFailure("\(failure): the API server runs an older build, or is not Martlet's")
     } catch { throw StartFailure(failure, cause: error) }
