@@ -30,7 +30,7 @@ extension UpOptions {
       _ = try UpgradeStatus.hold(hold)
       extra["store", default: []].append("--upgrade-hold=\(hold)")
     }
-    if let retention = flags.snapshots.archive.etcdArchiveRetention.flatMap(TypedTime.duration) {
+    if let retention = flags.snapshots.archive.etcdArchiveRetention.flatMap(GoDuration.parseWithDays) {
       extra["controllers", default: []].insert("--volume-trash-retention=\(retention.components.seconds)s", at: 0)
     }
     if flags.machine.noProxy { extra["proxy", default: []].append("--services=false") }

@@ -89,8 +89,8 @@ struct ControllersCommand: AsyncParsableCommand {
       if let object = AddOnObject(rawValue: name) { return object }
       throw UsageFailure("--add-on-objects takes kube-dns, local-path or none, not '\(name)'")
     }
-    if let text = volumeTrashRetention, GoDuration.parse(text) == nil {
-      throw UsageFailure("--volume-trash-retention must be a duration such as 168h, or 0, not '\(text)'")
+    if let text = volumeTrashRetention, GoDuration.parseWithDays(text) == nil {
+      throw UsageFailure("--volume-trash-retention must be a duration such as 7d, or 0, not '\(text)'")
     }
     let authority = try signing.authority()
     let podCIDRAllocators = try podCIDRs.allocators()

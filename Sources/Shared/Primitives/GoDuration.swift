@@ -7,6 +7,17 @@ public enum GoDuration {
     ("s", 1_000_000_000), ("m", 60_000_000_000), ("h", 3_600_000_000_000),
   ]
 
+  /// Also reads leading days, as people type them: `15m`, `1d12h`.
+  public static func parseWithDays(_ text: String) -> Duration? {
+    guard let end = text.firstIndex(of: "d") else { return parse(text) }
+    let rest: String = String(text[end...].dropFirst())
+    guard text[..<end].allSatisfy({ $0.isNumber || $0 == "." }), let hours = parse(text[..<end] + "h"),
+      hours <= .seconds(36_500 * 3_600), let more = rest.isEmpty ? .zero : parse(rest),
+      more <= .seconds(36_500 * 86_400)
+    else { return nil }
+    return hours * 24 + more
+  }
+
   /// Nil for what Go wouldn't take, negative ones, and those beyond 290 years.
   public static func parse(_ text: String) -> Duration? {
     if text == "0" { return .zero }

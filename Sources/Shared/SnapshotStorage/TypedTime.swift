@@ -1,7 +1,7 @@
 import Foundation
 import Primitives
 
-/// Times and durations as people type them. Times are microseconds since 1970.
+/// Times as people type them. Times are microseconds since 1970.
 public enum TypedTime {
   /// Returns the seconds by which a zone is ahead of UTC, at a second since 1970.
   public typealias Zone = @Sendable (Int64) -> Int64
@@ -12,21 +12,10 @@ public enum TypedTime {
     return localtime_r(&time, &parts) == nil ? 0 : Int64(parts.tm_gmtoff)
   }
 
-  /// Reads one of Go's durations, which may begin with days: `15m`, `1d12h`.
-  public static func duration(_ text: String) -> Duration? {
-    guard let end = text.firstIndex(of: "d") else { return GoDuration.parse(text) }
-    let rest: String = String(text[end...].dropFirst())
-    guard text[..<end].allSatisfy({ $0.isNumber || $0 == "." }), let hours = GoDuration.parse(text[..<end] + "h"),
-      hours <= .seconds(36_500 * 3_600), let more = rest.isEmpty ? .zero : GoDuration.parse(rest),
-      more <= .seconds(36_500 * 86_400)
-    else { return nil }
-    return hours * 24 + more
-  }
-
   /// Reads how long ago (`15m`, `1d ago`), a time of today (`15:18`), or a date and a time with or without a zone.
   public static func time(_ typed: String, flag: String, now: Int64, zone: Zone = localZone) throws -> Int64 {
     var text: String = typed.trimmingCharacters(in: .whitespaces)
-    if let ago = duration(text.hasSuffix(" ago") ? String(text.dropLast(4)) : text) {
+    if let ago = GoDuration.parseWithDays(text.hasSuffix(" ago") ? String(text.dropLast(4)) : text) {
       return max(now - Int64(ago.wholeNanoseconds / 1_000), 0)
     }
     if text.prefix(3).contains(":") {

@@ -56,7 +56,7 @@ import Testing
     #expect(Disk.names(in: folder.path) == ["pvc-2"])
   }
 
-  @Test(arguments: [(Value.null, Int64(259_200)), ("1h", 3_600), ("a week", 259_200)])
+  @Test(arguments: [(Value.null, Int64(259_200)), ("1h", 3_600), ("7d", 604_800), ("a week", 259_200)])
   func `a deleted volume waits in the trash, and returns whole`(retention: Value, seconds: Int64) async throws {
     #expect(try await removal(retention: retention).discard(released()))
     try trash.eraseDiscarded()

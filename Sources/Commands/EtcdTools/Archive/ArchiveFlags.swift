@@ -31,7 +31,7 @@ public struct ArchiveFlags: ParsableArguments, Sendable {
   }
 
   public func plan(folder: String, remote: BackupPlan.Remote?) throws -> ArchivePlan {
-    guard let retention = TypedTime.duration(etcdArchiveRetention ?? ArchivePlan.defaultRetention),
+    guard let retention = GoDuration.parseWithDays(etcdArchiveRetention ?? ArchivePlan.defaultRetention),
       Self.retentions.contains(retention)
     else { throw UsageFailure("--etcd-archive-retention must be a duration such as 72h or 7d, from 10s to 1440h") }
     let bytes: Int64 = etcdArchiveMaxBytes ?? ArchivePlan.defaultMaxBytes

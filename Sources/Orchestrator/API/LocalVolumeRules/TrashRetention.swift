@@ -13,11 +13,11 @@ public enum TrashRetention {
   /// A malformed annotation is passed over: no data is erased because of a typing error.
   public static func of(_ volume: VolumeView, in storageClass: StorageClassView?) -> Duration {
     [volume.annotations[key], storageClass?.annotations[key] ?? .null, volume.annotations[archiveKey]].lazy
-      .compactMap { $0.string.flatMap(GoDuration.parse) }.first ?? standard
+      .compactMap { $0.string.flatMap(GoDuration.parseWithDays) }.first ?? standard
   }
 
   public static func problem(with storageClass: StorageClassView) -> String? {
-    guard let text = storageClass.annotations[key].string, GoDuration.parse(text) == nil else { return nil }
-    return "the annotation \(key) must be a duration such as 168h, or 0, not \(quoted(text))"
+    guard let text = storageClass.annotations[key].string, GoDuration.parseWithDays(text) == nil else { return nil }
+    return "the annotation \(key) must be a duration such as 7d, or 0, not \(quoted(text))"
   }
 }

@@ -27,7 +27,7 @@ public struct UpgradeStatus: Codable, Equatable, Sendable {
 
   /// Reads the value of `--upgrade-hold`.
   public static func hold(_ text: String) throws -> Duration {
-    guard let hold = TypedTime.duration(text), hold <= .seconds(3_650 * 86_400) else {
+    guard let hold = GoDuration.parseWithDays(text), hold <= .seconds(3_650 * 86_400) else {
       throw UsageFailure("--upgrade-hold must be a duration such as 72h or 7d, or 0, not '\(text)'")
     }
     return hold

@@ -191,7 +191,8 @@ public final class LocalVolumes: Sendable {
     ]
     // A pod's own claim is scratch space, which would only push other volumes out of the trash. The class's refusal of
     // a trash must outlast the class.
-    if claim.controller?.kind == "Pod" || kind.annotations[TrashRetention.key].string.flatMap(GoDuration.parse) == .zero
+    if claim.controller?.kind == "Pod"
+      || kind.annotations[TrashRetention.key].string.flatMap(GoDuration.parseWithDays) == .zero
     {
       volume["metadata"]["annotations"][TrashRetention.key] = "0"
     }
