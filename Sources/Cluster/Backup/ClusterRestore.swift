@@ -93,10 +93,9 @@ public struct ClusterRestore {
   // MARK: Changes
 
   private func foundMembers(from snapshot: String, in folder: String) throws -> Int64 {
-    let token = "martlet-up"
     let members = storePorts.enumerated().map { (name: "m\($0 + 1)", url: "http://127.0.0.1:\($1 + 1)") }
     let cluster = try StoreConfiguration.parseCluster(members.map { "\($0.name)=\($0.url)" }.joined(separator: ","))
-    let founders = StoreIdentity.members(of: cluster, token: token)
+    let founders = StoreIdentity.members(of: cluster, token: MachineState.clusterToken)
     // Every `martlet up` bootstraps its store with the same flags, and so with the same cluster ID. A random ID makes
     // the restored store reject a member of the lost cluster that comes back.
     let stranger = StoreIdentity.memberID(peerURLs: [], token: UUID().uuidString)
@@ -106,7 +105,7 @@ public struct ClusterRestore {
     for member in members {
       let identity = ClusterIdentity(
         cluster: clusterID,
-        member: StoreIdentity.memberID(peerURLs: [member.url], token: token))
+        member: StoreIdentity.memberID(peerURLs: [member.url], token: MachineState.clusterToken))
       revision = try SnapshotRestore.restore(
         snapshot, into: "\(folder)/\(member.name)", identity: identity, founders: founders, bump: bump,
         fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget

@@ -2,6 +2,9 @@
 ///
 /// A directory without the file is a new one, or one of a release that had none.
 public struct MachineState: Codable, Equatable, Sendable {
+  /// The `--initial-cluster-token` of every store that `martlet up` founds.
+  public static let clusterToken: String = "martlet-up"
+
   /// The first node keeps its name and its data, however many nodes come and go beside it.
   public struct FirstNode: Codable, Equatable, Sendable {
     /// The prefix of the other nodes' names.

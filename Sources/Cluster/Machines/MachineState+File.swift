@@ -3,6 +3,7 @@ import Foundation
 import KubeClient
 import Linux
 import Primitives
+import Synchronization
 
 extension MachineState {
   /// The address of one of the other machines that this one depends on.
@@ -39,6 +40,18 @@ extension MachineState {
     workerOf == nil && store == nil && (try? Disk.list(directory + "/store")) == []
       && !Disk.mayExist(directory + "/kubeconfig") && ServerFile(directory: directory).servers.isEmpty
   }
+
+  /// Changes some fields of the file, and keeps those that other parts have written meanwhile.
+  public static func update(in directory: String, _ change: (inout MachineState) -> Void) throws {
+    try updates.withLock { _ in
+      var state: MachineState = try MachineState(directory: directory)
+      change(&state)
+      try state.save(directory: directory)
+    }
+  }
+
+  /// The parts of one `martlet up` run side by side.
+  private static let updates: Mutex<Void> = Mutex(())
 
   public func save(directory: String) throws {
     let encoder = JSONEncoder()

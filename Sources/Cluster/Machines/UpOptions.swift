@@ -118,7 +118,7 @@ public struct UpOptions: Sendable {
 
   private static let nameLetters = Set("abcdefghijklmnopqrstuvwxyz0123456789-.")
 
-  private static func ports(_ list: String, _ flag: String, most: Int) throws -> [Int] {
+  public static func ports(_ list: String, _ flag: String, most: Int) throws -> [Int] {
     try list.split(separator: ",", omittingEmptySubsequences: false).map { text in
       guard let port = Int(text), (1...most).contains(port) else {
         throw UsageFailure("\(flag): '\(text)' is not a port from 1 to \(most)")

@@ -26,7 +26,7 @@ extension ClusterShape {
         ]
       }
     }
-    var origin = ["--initial-cluster-token", "martlet-up", "--initial-cluster"]
+    var origin = ["--initial-cluster-token", MachineState.clusterToken, "--initial-cluster"]
     switch self.origin {
     case .join(let joined):
       // Only a first start reads the list, but every start checks this member's own entry.
@@ -105,8 +105,15 @@ extension ClusterShape {
       "--allocate-node-cidrs", "--cluster-cidr", network.pods.flagValue,
       "--service-cluster-ip-range", network.services.flagValue,
       "--load-balancer-reserved-ports", LoadBalancerSettings().reservedPortList + "," + Self.list(ownPorts),
-      "--add-on-objects", options.overrides("--cluster-dns", of: "node") ? "local-path" : "kube-dns,local-path",
+      "--add-on-objects", addOnObjects,
     ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
+  }
+
+  private var addOnObjects: String {
+    let names: [String] =
+      (options.overrides("--cluster-dns", of: "node") ? [] : ["kube-dns"])
+      + (options.value(of: "--local-storage-class", for: "apiserver") == "false" ? [] : ["local-path"])
+    return names.isEmpty ? "none" : names.joined(separator: ",")
   }
 
   func agentArguments(_ node: Node) -> [String] {

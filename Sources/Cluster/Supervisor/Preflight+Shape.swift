@@ -34,7 +34,7 @@ extension Preflight {
     let founders: [ClusterShape.Member] = ClusterShape.founders(shape.options)
     guard shape.origin == .found, empty.count * 2 > founders.count else { return }
     let new: UInt64 = StoreIdentity.clusterID(
-      members: founders.map { StoreIdentity.memberID(peerURLs: [$0.peerURL], token: "martlet-up") })
+      members: founders.map { StoreIdentity.memberID(peerURLs: [$0.peerURL], token: MachineState.clusterToken) })
     let others: [String] = try Disk.list(folder).sorted().filter {
       StoreIdentity.clusterID(ofDataIn: "\(folder)/\($0)") ?? new != new
     }

@@ -42,8 +42,8 @@ struct DownCommand: AsyncParsableCommand {
       return present.isEmpty ? nil : "  \(what) (\(GoText.size(UInt64(bytes))))"
     }
     let folders: [String] = try TrashCommand.volumeFolders(in: directory)
-    let volumes: [String] = folders.flatMap { folder in
-      Disk.names(in: folder).filter { !$0.hasPrefix(".") }.map { "\(folder)/\($0)" }
+    let volumes: [String] = try folders.flatMap { folder in
+      try VolumeTrash(in: folder).liveVolumes().map { "\(folder)/\($0)" }
     }
     let trash: [String] = try folders.map(VolumeTrash.init).flatMap { try $0.entries().map($0.path) }
     let store: String = hasPeers ? "this machine's member of the store" : "THE ONLY COPY of the cluster's store"

@@ -19,7 +19,7 @@ struct CheckRestartCommand: AsyncParsableCommand {
   var wait: UInt16 = 60
 
   func run() async throws {
-    let all: [String] = Disk.names(in: "/proc").filter { $0 == "\(pid)" || Self.parent(of: $0) == "\(pid)" }
+    let all: [String] = Disk.names(in: "/proc").filter { $0 == "\(pid)" || ProcessStatus(of: $0)?.parent == "\(pid)" }
     let members: [String] = all.filter { Self.arguments(of: $0) != nil }
     // A worker has no member. A machine with several has the whole cluster, which any restart pauses.
     guard members.count == 1, let member = members.first else { return }
@@ -38,11 +38,6 @@ struct CheckRestartCommand: AsyncParsableCommand {
     ((try? Disk.read("/proc/\(process)/\(file)")) ?? []).split(separator: 0, omittingEmptySubsequences: false)
       .dropLast()
       .map { String(decoding: $0, as: UTF8.self) }
-  }
-
-  private static func parent(of process: String) -> Substring? {
-    // The program's name, in parentheses, may contain anything.
-    Disk.readLine("/proc/\(process)/stat")?.split(separator: ")").last?.split(separator: " ").dropFirst().first
   }
 
   /// A member's arguments from `store` on; nil for another process.

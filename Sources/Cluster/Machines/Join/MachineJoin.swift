@@ -96,9 +96,7 @@ public struct MachineJoin: Sendable {
       if isPublished, (try? await client.get(.nodes, name: name)) == nil { join.patience = Self.slowSignerTimeout }
       if isPublished { join.servingTimeout = join.patience }
       // Save the network before getting the certificate: once that exists, a repeated join skips this block.
-      var learned = try MachineState(directory: directory)
-      learned.network = state.network
-      try learned.save(directory: directory)
+      try MachineState.update(in: directory) { $0.network = state.network }
     }
     _ = try await join.run()
   }

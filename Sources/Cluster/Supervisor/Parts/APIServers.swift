@@ -45,9 +45,7 @@ struct APIServers: Part {
       shape.options.rangePlan(isWorker: false).applied(to: $0 ?? shape.network)
     }
     if let flag = shape.options.virtualIPSetting {
-      var state: MachineState = try MachineState(directory: shape.directory)
-      state.publishedVirtualIP = flag
-      try state.save(directory: shape.directory)
+      try MachineState.update(in: shape.directory) { $0.publishedVirtualIP = flag }
     }
     try shape.adopt(network)
   }
@@ -78,9 +76,7 @@ extension ClusterShape {
   func adopt(_ cluster: ClusterNetwork) throws {
     let next: ClusterNetwork = network.following(cluster)
     guard next != network else { return }
-    var state: MachineState = try MachineState(directory: directory)
-    state.network = next
-    try state.save(directory: directory)
+    try MachineState.update(in: directory) { $0.network = next }
     if next.ranges == network.ranges {
       say("restarting with the cluster's virtual IP and DNS domain; pods keep running")
     } else {

@@ -34,9 +34,7 @@ struct MemberIdentity: Part {
     guard last == url, let stale = known.first(where: { $0.id == id && $0.peerURL != url && !$0.isOnLoopback }) else {
       return
     }
-    var state: MachineState = try MachineState(directory: shape.directory)
-    state.store?.peerURL = stale.peerURL
-    try state.save(directory: shape.directory)
+    try MachineState.update(in: shape.directory) { $0.store?.peerURL = stale.peerURL }
     throw Reconfigured()
   }
 

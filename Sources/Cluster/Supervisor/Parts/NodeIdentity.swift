@@ -30,9 +30,7 @@ struct NodeIdentity: Part {
     }
     if let address = original ?? nil { throw CopyMark.set(in: shape.directory, original: address) }
     guard shape.state.hasMoved == true else { return }
-    var state: MachineState = try MachineState(directory: shape.directory)
-    state.hasMoved = nil
-    try state.save(directory: shape.directory)
+    try MachineState.update(in: shape.directory) { $0.hasMoved = nil }
   }
 
   /// The address of the other machine that is this node; nil if there is none.

@@ -131,10 +131,7 @@ final class StoreMembers: Part {
 
   private func save(_ next: MachineState) throws {
     guard next != state else { return }
-    // Other parts write their own fields.
-    var saved: MachineState = try MachineState(directory: shape.directory)
-    saved.store = next.store
-    try saved.save(directory: shape.directory)
+    try MachineState.update(in: shape.directory) { $0.store = next.store }
     state = next
   }
 

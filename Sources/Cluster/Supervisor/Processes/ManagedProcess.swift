@@ -49,12 +49,11 @@ final class ManagedProcess {
   var part: String { isForeign ? name : arguments[0] }
   var isRunning: Bool { pid > 0 && end == nil }
 
-  /// Whether a thread runs, waits for a CPU or waits for the disk. Source: proc(5), field 3 of `stat`.
+  /// Whether a thread runs, waits for a CPU or waits for the disk.
   var isBusy: Bool {
     isRunning
       && Disk.names(in: "/proc/\(pid)/task").contains { thread in
-        let fields = NodeFiles.text("/proc/\(pid)/task/\(thread)/stat")?.split(separator: ")").last ?? ""
-        return fields.hasPrefix(" R") || fields.hasPrefix(" D")
+        ["R", "D"].contains(ProcessStatus(of: "\(pid)/task/\(thread)")?.state)
       }
   }
 

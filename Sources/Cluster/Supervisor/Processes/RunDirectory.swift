@@ -17,7 +17,7 @@ struct RunDirectory: Sendable {
 
     /// Whether a signal or a debugger has stopped it.
     var isSuspended: Bool {
-      NodeFiles.text("/proc/\(pid)/stat")?.split(separator: ")").last?.lowercased().hasPrefix(" t") == true
+      ProcessStatus(of: "\(pid)")?.state.lowercased() == "t"
     }
 
     func send(_ signal: Int32) {
@@ -126,12 +126,10 @@ struct RunDirectory: Sendable {
 
   private static let boot: String = NodeFiles.text("/proc/sys/kernel/random/boot_id") ?? ""
 
-  /// Nil for a process that has ended. Source: proc(5), fields 3, 20 and 22 of `stat`.
+  /// Nil for a process that has ended.
   private static func birth(of pid: pid_t) -> String? {
-    guard let text = NodeFiles.text("/proc/\(pid)/stat"), let end = text.lastIndex(of: ")") else { return nil }
-    let fields = text[end...].split(separator: " ").dropFirst().map(String.init)
     // The first thread may be a zombie while the others still hold the process's ports.
-    guard fields.count > 19, fields[0] != "Z" || fields[17] != "1" else { return nil }
-    return boot + fields[19]
+    guard let status = ProcessStatus(of: "\(pid)"), status.state != "Z" || status.threadCount != 1 else { return nil }
+    return boot + status.startTime
   }
 }

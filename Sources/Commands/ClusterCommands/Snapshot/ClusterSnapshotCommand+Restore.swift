@@ -154,12 +154,7 @@ extension ClusterSnapshotCommand {
     }
 
     private func ports() throws -> [Int] {
-      let ports: [Int] = try storePorts.split(separator: ",", omittingEmptySubsequences: false).map { text in
-        guard let port = Int(text), (1...65_534).contains(port) else {
-          throw UsageFailure("--store-ports: '\(text)' is not a port from 1 to 65534")
-        }
-        return port
-      }
+      let ports: [Int] = try UpOptions.ports(storePorts, "--store-ports", most: 65_534)
       guard Set(ports + ports.map { $0 + 1 }).count == 2 * ports.count else {
         throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
       }

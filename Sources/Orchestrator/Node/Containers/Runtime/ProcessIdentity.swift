@@ -60,8 +60,7 @@ struct ProcessIdentity: Sendable {
   static func exitCode(of pid: pid_t, process: Int32) -> Int32? {
     // Until its parent reaps it, the process is a zombie in /proc. The state is the field after the name, and the exit
     // status is the last field: proc_pid_stat(5).
-    let fields = Disk.readLine("/proc/\(pid)/stat")?.split(separator: ")").last?.split(separator: " ") ?? []
-    var status = fields.first == "Z" ? fields.last.flatMap { Int32($0) } : nil
+    var status: Int32? = ProcessStatus(of: "\(pid)")?.exitStatus
     // Once the process is reaped, PIDFD_GET_INFO has the status (since Linux 6.15). It fills 64 bytes, which begin with
     // a mask and end with the status.
     let hasExit: Int32 = 1 << 3

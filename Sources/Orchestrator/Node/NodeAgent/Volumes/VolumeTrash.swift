@@ -49,7 +49,7 @@ public struct VolumeTrash: Sendable {
   }
 
   /// The names of the volumes that are outside the trash.
-  func liveVolumes() throws(SystemError) -> [String] { try Disk.list(directory).filter { !$0.hasPrefix(".") } }
+  public func liveVolumes() throws(SystemError) -> [String] { try Disk.list(directory).filter { !$0.hasPrefix(".") } }
 
   /// Moves a volume's directory into the trash.
   func add(_ entry: Entry, of claim: String) throws(SystemError) {
