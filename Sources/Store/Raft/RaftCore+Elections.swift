@@ -121,7 +121,7 @@ extension RaftCore {
   /// Begins a new term as its candidate. The requests leave when the own vote is durable.
   mutating func startElection(isTransfer: Bool) {
     enter(term: term.next)
-    vote = id
+    (vote, leaderlessVote) = (id, id)
     role = .candidate
     setLeader(nil)
     resetElectionTimer()
@@ -237,7 +237,7 @@ extension RaftCore {
       return
     }
     // A candidate that keeps crashing forgets its back-off, and so restarts the others' longer timeouts before they end.
-    // So a member that votes for one candidate twice in a row doesn't back off either.
+    // So a member that votes for one candidate twice in a row, and not for itself in between, doesn't back off either.
     if vote == nil, leaderlessVote == candidate, leaderlessTerms > Self.longestBackoff {
       electionTimeout = settings.electionTicks + electionTimeout % settings.electionTicks
     }

@@ -16,7 +16,11 @@ import Testing
     var core = RaftCore(id: NodeID(3), settings: settings, start: start, random: RandomSource(seed: 1))
     for (term, candidate) in zip(UInt64(1)..., candidates) {
       let request = Message.VoteRequest(candidacy: Term(term), lastIndex: .zero, lastTerm: .zero, isTransfer: false)
-      core.receive(Message(from: NodeID(candidate), to: NodeID(3), term: Term(term), body: .voteRequest(request)))
+      if candidate == 3 {
+        core.startElection(isTransfer: false)
+      } else {
+        core.receive(Message(from: NodeID(candidate), to: NodeID(3), term: Term(term), body: .voteRequest(request)))
+      }
       while core.hasReady { if let ticket = core.takeReady().ticket { core.persisted(ticket) } }
     }
     return (1...100).first { _ in
@@ -25,8 +29,8 @@ import Testing
     }
   }
 
-  @Test func rivalCandidatesLengthenTheTimeout() throws {
-    #expect(try #require(wait(afterVotesFor: [1, 2, 1, 2, 1, 2])) >= 4 * settings.electionTicks)
+  @Test(arguments: [2, 3] as [UInt64]) func rivalCandidatesLengthenTheTimeout(rival: UInt64) throws {
+    #expect(try #require(wait(afterVotesFor: [rival, 1, rival, 1, rival, 1])) >= 4 * settings.electionTicks)
   }
 
   @Test func aCandidateThatKeepsCrashingDoesNotHoldTheOthersBack() throws {
