@@ -73,13 +73,13 @@ struct UpCommand: AsyncParsableCommand {
     JoinCredential.hideInThisProcess()
     let options = try UpOptions(self)
     if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
-    try ServiceDisk.checkMount(of: options.directory)
     if machine.service {
       var arguments: [String] = Array(CommandLine.arguments.dropFirst())
       // The service reads the file at each start, but other commands look for its data directory in its arguments.
       if let config { arguments.insert(contentsOf: try UpConfigFile(path: config).arguments(of: "data-dir"), at: 1) }
       return try await SystemService.install(arguments: arguments, join: options.join)
     }
+    try ServiceDisk.checkMount(of: options.directory)
     try snapshots.checkFiles()
     try Preflight.checkMachine(options)
     ServiceDisk.noteStart()

@@ -27,17 +27,18 @@ public enum SystemService {
   ///
   /// - Parameter arguments: the whole command line without the program's name.
   public static func install(arguments: [String], join: JoinRequest?) async throws {
+    var settings = ServiceSettings(
+      commandLine: arguments, workingDirectory: FileManager.default.currentDirectoryPath,
+      environment: ProcessInfo.processInfo.environment)
+    settings.setJoinCredentials(of: join)
+    let directory = settings.dataDirectory
+    try ServiceDisk.checkMount(of: directory)
     guard hasSystemd else {
       throw StartFailure(
         "--service needs systemd, which is not running on this machine; let your init system run the same command "
           + "with --keep-pods instead of --service")
     }
     guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
-    var settings = ServiceSettings(
-      commandLine: arguments, workingDirectory: FileManager.default.currentDirectoryPath,
-      environment: ProcessInfo.processInfo.environment)
-    settings.setJoinCredentials(of: join)
-    let directory = settings.dataDirectory
     if let join, try !MachineState(directory: directory).hasJoined(directory: directory) { try join.checkSecrets() }
     let former = try? ServiceSettings.load()
     let wasRunning = !["inactive", "failed"].contains(try property("ActiveState"))
@@ -51,7 +52,7 @@ public enum SystemService {
     try writeUnit()
     do {
       try settings.store()
-      // An operator who types the command may want an empty cluster.
+      // The disk is there, so an operator who has emptied the directory wants an empty cluster.
       ServiceDisk.forget()
       try control("enable")
       // systemctl doesn't sync the link that starts the service at boot.
