@@ -266,7 +266,7 @@ folder("Sources/Cluster") {
   library("Supervisor", strict + unoptimized)
     .uses("CLinux ClusterPlan Controllers Diagnostics HTTP1Client Images KubeAPI KubeClient Linux Machines Netfilter")
     .uses("NodeAgent Primitives Replica StoreMember PKI ReverseProxy NodeNetwork ClusterSettings SnapshotStorage")
-    .uses("Logging RequestHandlers IngressRules")
+    .uses("Logging RequestHandlers IngressRules ClusterHealth")
   library("Backup", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdStorage EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging LargeFiles")

@@ -2,6 +2,7 @@ import ClusterPlan
 import Diagnostics
 import Glibc
 import Images
+import IngressRules
 import KubeAPI
 import KubeClient
 import Linux
@@ -70,7 +71,7 @@ final class Nodes: Part {
       }
     }
     if !shape.isWorker, let first = shape.nodes.first { await labelAsControlPlane(first, api) }
-    if shape.options.flags.noIngress { await forgetIngressPorts(api) }
+    if shape.options.flags.noIngress { await announceNoIngress(api) }
     await announceReservedPorts(api)
     networks.routeToIsolatedNodes(podCIDRs)
     try await waitForNetworkParts(starting)
@@ -85,8 +86,8 @@ final class Nodes: Part {
 
   /// Removes the Ingress port annotation of an earlier start, which would cause warnings about pods that now use those
   /// ports. After a failure, the next start tries again.
-  private func forgetIngressPorts(_ api: APIClient) async {
-    let patch: Value = ["metadata": ["annotations": ["martlet.io/ingress-port-states": .null]]]
+  private func announceNoIngress(_ api: APIClient) async {
+    let patch: Value = IngressPorts(http: 0, https: 0).nodePatch
     for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }
   }
 

@@ -1,3 +1,4 @@
+import ClusterHealth
 import ClusterPlan
 import Diagnostics
 import Glibc
@@ -147,6 +148,7 @@ final class VirtualAddress: Part {
     let address: String? = checks != nil && node.slot == nil ? shape.virtualIP?.description : nil
     var annotations: Value = [:]
     annotations.set(Self.annotation, to: Value(address))
+    annotations.set(ClusterFault.virtualIPProblemKey, to: Value(Self.problem(of: shape)))
     do {
       try await access.client().patch(.nodes, name: node.name, .merge, ["metadata": ["annotations": annotations]])
     } catch {

@@ -55,6 +55,13 @@ public struct ClusterFault: Sendable {
       .filter { $0["type"] == "Warning" && now.since(Events.time(of: $0)) < age }.map { $0["message"].string ?? "" }
   }
 
+  /// The annotation by which a control-plane machine says on its Node why it can't hold the cluster's virtual IP.
+  public static let virtualIPProblemKey: String = "martlet.io/virtual-ip-problem"
+
+  public static func ofVirtualIP(_ reason: String) -> ClusterFault {
+    ClusterFault(headline: "No machine can hold the virtual IP", cause: reason)
+  }
+
   public static func missing(namespace: String) -> ClusterFault {
     ClusterFault(
       headline: "There is no namespace \(namespace)", cause: "'kubectl get namespaces' lists those that exist.")

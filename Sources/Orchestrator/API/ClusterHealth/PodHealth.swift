@@ -43,10 +43,14 @@ public struct PodHealth: Sendable {
       reported = isStuck ? .failing : pod.isReady ? .running : .waiting
     }
     deadline = reported == .waiting ? Self.waitingSince(pod)?.adding(Self.grace) : nil
-    crashEnd =
-      pod.isFinished || pod.isBeingDeleted
-      ? nil
-      : pod.object["status"]["containerStatuses"].elements.compactMap(Self.lastCrash).max()?.adding(Self.crashMemory)
+    let crash: Timestamp? = pod.object["status"]["containerStatuses"].elements.compactMap(Self.lastCrash).max()
+    // A run that is older than the pod's sandbox was ended with the former one, as by `martlet down`.
+    let sandbox: Timestamp? = pod.condition("PodReadyToStartContainers")?["lastTransitionTime"].timestamp
+    if let crash, crash >= sandbox ?? crash, !pod.isFinished, !pod.isBeingDeleted {
+      crashEnd = crash.adding(Self.crashMemory)
+    } else {
+      crashEnd = nil
+    }
   }
 
   /// The end of a container's last run, if that was a short one and not its first. Nodes report a reboot as `Unknown`.

@@ -100,13 +100,26 @@ package actor ClusterCensus {
     return nodes.map { ($0.name, $1.ready, $1.isCordoned, $1.pressures) }
   }
 
-  /// Names a ready node on which another program has a port of the Ingress.
-  package func takenIngressPort() async -> String? {
+  /// Why the ready nodes don't serve Ingresses as they should.
+  package func ingressProblem() async -> String? {
     await refresh()
+    var (ready, serving): (Int, Int) = (0, 0)
     for (node, entry) in nodes where entry.ready == "True" {
       if let port = entry.takenPort { return "Another program has port \(port) on the node \(node.name)" }
+      (ready, serving) = (ready + 1, serving + (entry.hasIngress ? 1 : 0))
     }
-    return nil
+    return ready > 0 && serving == 0
+      ? "Every ready node runs with --no-ingress: give the Ingress the class of another controller" : nil
+  }
+
+  /// The ready control-plane nodes that can't hold the virtual IP, each with its reason, and whether another can.
+  package func virtualIPProblems() async -> (reasons: [String], hasHolder: Bool) {
+    await refresh()
+    let all: [(name: String, problem: String)] = nodes.compactMap { node, entry in
+      entry.ready == "True" ? entry.virtualIPProblem.map { (node.name, $0) } : nil
+    }
+    let reasons: [String] = all.filter { !$0.problem.isEmpty }.map { "On \($0.name), \($0.problem.prefix(300))" }
+    return (Array(reasons.prefix(Verdict.listed)), reasons.count < all.count)
   }
 
   package func podNetworkFault() async -> ClusterFault? {

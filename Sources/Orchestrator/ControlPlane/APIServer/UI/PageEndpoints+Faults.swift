@@ -81,10 +81,10 @@ extension PageEndpoints {
     let (backends, secrets) = (
       byKey(services), (try? await list("secrets", in: namespace, by: user).objects).map(byKey)
     )
-    let taken: String? = (try? await list("nodes", by: user)) == nil ? nil : await census.takenIngressPort()
+    let general: String? = (try? await list("nodes", by: user)) == nil ? nil : await census.ingressProblem()
     var (troubles, warnings): ([Trouble], [String]) = ([], [])
     for ingress in all where classes.serves(ingress) && !ingress.isBeingDeleted {
-      var causes: [String] = [taken].compactMap(\.self)
+      var causes: [String] = [general].compactMap(\.self)
       for backend in ingress.backends {
         let service: Value? = backends["\(ingress.namespace)/\(backend.service)"]?.valueWithoutManagers
         do { _ = try backend.port(of: service) } catch { causes.append(error.message) }

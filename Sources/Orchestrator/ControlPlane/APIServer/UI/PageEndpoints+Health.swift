@@ -24,6 +24,12 @@ extension PageEndpoints {
       verdict.add(nodes: await census.nodeStates())
       verdict.note("trash", await census.trash())
       verdict.add(faults: [await census.podNetworkFault()].compactMap(\.self))
+      let (reasons, hasHolder): ([String], Bool) = await census.virtualIPProblems()
+      if hasHolder {
+        verdict.add(warnings: reasons)
+      } else {
+        verdict.add(faults: reasons.map(ClusterFault.ofVirtualIP))
+      }
     }
     verdict.add(faults: await faults(in: namespace, for: user))
     let sites: (troubles: [Trouble], warnings: [String]) = await ingressTroubles(in: namespace, for: user)
