@@ -19,18 +19,19 @@ enum K3sKeys {
     "traefik": ["--no-ingress"], "servicelb": ["--extra-config=controllers.load-balancer=false"], "runtimes": [],
     "metrics-server": [], "local-storage": ["--extra-config=apiserver.local-storage-class=false"],
   ]
+  /// By the values of `flannel-backend`.
+  private static let podNetworks: [String: String] = ["vxlan": "vxlan", "host-gw": "routes", "none": "cni"]
   private static let advice: [(beginning: String, text: String)] = [
     ("coredns", "new pods ask your own CoreDNS once the Service kube-dns has a selector; remove this item"),
-    (
-      "flannel-backend", "use 'pod-network' with vxlan or routes, or with cni in place of none; traffic isn't encrypted"
-    ),
+    ("flannel-backend", "use 'pod-network' with vxlan or routes; traffic isn't encrypted"),
     ("flannel-", "the pod network uses the interface of 'node-ip'; remove this key"),
     ("secrets-encryption", "remove this key, and run 'martlet secrets-encrypt enable' once"),
-    ("write-kubeconfig", "the file is DATA-DIR/kubeconfig; remove this key, and link to the file or change its group"),
-    ("https-listen-port", "use 'api-port'"),
+    ("write-kubeconfig", "the file is always DATA-DIR/kubeconfig; remove this key, and copy the file to change more"),
+    ("servicelb-namespace", "LoadBalancers need no pods here; remove this key"),
     ("datastore-", "use 'store-endpoints' for an external etcd; SQL databases are not supported"),
     ("etcd-expose-metrics", "use 'expose-metrics', which opens those of all parts"),
-    ("etcd-s3-access-key", "use 'etcd-s3-credentials-file'"), ("etcd-s3-secret-key", "use 'etcd-s3-credentials-file'"),
+    ("etcd-s3-access-key", "move 'etcd-s3-access-key' into an 'etcd-s3-credentials-file'"),
+    ("etcd-s3-secret-key", "move 'etcd-s3-secret-key' into an 'etcd-s3-credentials-file'"),
     ("etcd-snapshot-compress", "remove this key"),
     ("cluster-dns", "each node serves DNS itself; remove this key, or use 'extra-config: node.cluster-dns=ADDRESS'"),
     ("agent-token", "tokens come from 'martlet token create'; remove this key"),
@@ -39,7 +40,7 @@ enum K3sKeys {
     ("docker", "use 'container-runtime-endpoint' with containerd, or remove this key for the built-in runtime"),
     ("bind-address", "use 'extra-config: apiserver.bind-address=ADDRESS'"),
     ("protect-kernel-defaults", "Martlet sets the sysctls that its pod network needs; remove this key"),
-    ("selinux", "SELinux is not supported"), ("debug", "remove this key"),
+    ("selinux", "SELinux is not supported; remove this key"), ("debug", "remove this key"),
     ("embedded-registry", "there is none; remove this key, and name a mirror in registries.yaml"),
   ]
 
@@ -56,6 +57,11 @@ enum K3sKeys {
     switch key {
     case "server": return try UpConfigFile.texts(value).map { "--join=\($0)" }
     case "service-node-port-range": return try UpConfigFile.texts(value).map { "--extra-config=apiserver.\(key)=\($0)" }
+    case "https-listen-port": return try UpConfigFile.texts(value).map { "--api-port=\($0)" }
+    case "flannel-backend" where podNetworks[value.string ?? ""] != nil:
+      return podNetworks[value.string ?? ""].map { ["--pod-network=\($0)"] }
+    case "secrets-encryption" where try !UpConfigFile.isOn(value), "selinux" where try !UpConfigFile.isOn(value):
+      return []
     case "write-kubeconfig-mode": return nil
     case "token" where value.string.map({ $0.split(separator: ".").map(\.count) != [6, 16] }) == true:
       throw UsageFailure(

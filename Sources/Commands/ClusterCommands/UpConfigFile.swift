@@ -10,7 +10,8 @@ struct UpConfigFile {
   /// Other names of flags, and flags that exclude each other. One on the command line replaces the other in the file.
   private static let alternatives: [Set<String>] = [
     ["node-label", "node-labels"], ["node-taint", "register-with-taints"], ["node-ip", "advertise-address"],
-    ["token", "token-file"], ["certificate-key", "certificate-key-file"],
+    ["server", "join"], ["https-listen-port", "api-port"], ["flannel-backend", "pod-network"], ["token", "token-file"],
+    ["certificate-key", "certificate-key-file"],
   ]
 
   /// The options whose one value is a list with commas.
@@ -39,7 +40,7 @@ struct UpConfigFile {
     for member in document.members {
       do {
         if let translated = try K3sKeys.arguments(member.key, member.value) {
-          settings += translated.map { (member.key == "server" ? "join" : member.key, [$0]) }
+          settings += translated.map { (member.key, [$0]) }
           continue
         }
         var value: Value = member.value

@@ -68,9 +68,11 @@ import Testing
     #expect(all.flags.noIngress && all.flags.noNetworkPolicy && all.extra["node"] == ["--max-pods=9"])
     #expect(all.extra["apiserver"] == ["--service-node-port-range=80-9000", "--write-kubeconfig-mode=0644"])
     #expect(all.extra["controllers"] == ["--load-balancer=false"])
+    let renamed = try options("flannel-backend: host-gw\nhttps-listen-port: 7443\nsecrets-encryption: false")
+    #expect(renamed.apiPorts == [7443] && renamed.extra["node"]?.contains("--pod-network=routes") == true)
     #expect(try options("disable: local-storage").extra["apiserver"] == ["--local-storage-class=false"])
     let error = #expect(throws: (any Error).self) {
-      try options("flannel-backend: none\ntoken: secret\ndisable: coredns")
+      try options("flannel-backend: wireguard-native\ntoken: secret\ndisable: coredns")
     }
     #expect(["pod-network", "token create", "kube-dns"].allSatisfy(String(describing: error).contains))
   }
