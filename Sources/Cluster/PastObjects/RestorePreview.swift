@@ -108,12 +108,15 @@ public struct RestorePreview {
       if !names.isEmpty { found.append("\(text): \(Self.list(names))") }
     }
     add(
-      "these claims' volumes were made later; their data stays, and 'martlet undelete pvc NAME -n NAMESPACE' puts it back",
+      "these claims' volumes were made later; their data stays, and 'martlet undelete pvc NAME -n NAMESPACE --revision "
+        + "\(later.revision)' puts it back",
       volumes: later.volumes.filter { restored.volumes[$0.key] == nil }.values)
     let erased: [VolumeView] = restored.volumes.filter { later.volumes[$0.key] == nil }.values.filter { volume in
       volume.trashNode.flatMap { later.nodes[$0] }.flatMap { VolumeInventory.hasDirectory(of: volume, on: $0) } == false
     }
-    add("THE DATA OF THESE CLAIMS IS GONE, so their pods will wait until you delete the claims", volumes: erased)
+    add(
+      "THE DATA OF THESE CLAIMS IS GONE, so their pods will wait until you delete them and their claims",
+      volumes: erased)
     return found
   }
 }

@@ -37,6 +37,11 @@ extension Undeletion {
         states[name] = try await volume(name, of: AnyObjectView(object).uid, present, until: deadline)
       }
     }
+    for namespace in Set(candidates.map { AnyObjectView($0.object).namespace }).subtracting([""]).sorted() {
+      let key: String = "/registry/namespaces/\(namespace)"
+      guard found[key] == nil, try await present(key) == nil else { continue }
+      hints.append("The namespace \(namespace) doesn't exist: create it, or undelete it, before you apply this.")
+    }
     var plan: UndeletePlan = UndeletePlan(candidates, volumes: states)
     plan.notes = notes + plan.notes + hints + (existing == 0 ? [] : ["Left out, since they exist now: \(existing)."])
     return plan
