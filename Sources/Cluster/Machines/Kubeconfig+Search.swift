@@ -1,3 +1,4 @@
+import ClusterPlan
 import Foundation
 import KubeClient
 import Primitives
@@ -25,6 +26,15 @@ extension Kubeconfig {
       }
       paths = [found]
     }
-    do { return try Kubeconfig(paths: paths) } catch { throw StartFailure(cause: error) }
+    do { return try Kubeconfig(paths: paths) } catch {
+      if given == nil, let directory = try? DataDirectory.find(dataDir), paths == [directory + "/kubeconfig"],
+        (try? MachineState(directory: directory))?.workerOf != nil
+      {
+        throw StartFailure(
+          "this machine is a worker, and has no user's kubeconfig: give --kubeconfig, or use a control-plane machine"
+        ).caused(by: error)
+      }
+      throw StartFailure(cause: error)
+    }
   }
 }

@@ -23,7 +23,10 @@ struct CheckRestartCommand: AsyncParsableCommand {
     let members: [String] = all.filter { Self.arguments(of: $0) != nil }
     // A worker has no member. A machine with several has the whole cluster, which any restart pauses.
     guard members.count == 1, let member = members.first else { return }
-    let check: RestartCheck = try RestartCheck(Self.configuration(of: member), log: Logger(label: "store"))
+    // The member has logged the warnings about its own flags.
+    var log: Logger = Logger(label: "store")
+    log.logLevel = .error
+    let check: RestartCheck = try RestartCheck(Self.configuration(of: member), log: log)
     let end: ContinuousClock.Instant = .now + .seconds(wait)
     while case let awaited = await check.awaitedMembers(), !awaited.isEmpty {
       guard .now < end else {
