@@ -16,6 +16,7 @@ from harness import Failure, Machine, Outcome, Process, Site, scratch, wait_unti
 
 CLUSTER_READY = "The cluster is ready"
 NODE_READY = "The node is ready"
+HEALTHY = "Nothing is failing"
 
 
 def kubectl_path() -> str | None:
@@ -129,6 +130,14 @@ class Host:
         """Service and pid of the application's containers, by the kernel's word and not by Martlet's."""
         return {(words[2], pid) for pid, words in self.machine.processes().items() if words[:2] == images.ENTRY_POINT}
 
+    def wait_for_verdict(self, text: str, seconds: float = 120) -> None:
+        def says() -> bool:
+            if text not in (said := self.martlet("status", "--data-dir", self.data, check=False).output):
+                raise Failure(said)
+            return True
+
+        wait_until(f"the verdict on {self} has '{text}'", says, seconds, (Failure,))
+
     def store_members(self) -> list[dict[str, Any]]:
         answer = self.martlet("ctl", "--endpoints", "http://127.0.0.1:2379", "member", "list", "-w", "json")
         return sorted(json.loads(answer.output)["members"], key=lambda member: member["ID"])
@@ -157,13 +166,13 @@ class MachineCluster:
         return Host(self.site.add(name, default_route, address), self.build, ["--keep-pods", *self.timeouts.flags])
 
     def found(self, host: Host) -> Host:
-        host.up(*self._preloads())
+        host.up(*self.preloads())
         self.control_plane.append(host)
         return host
 
     def join(self, host: Host) -> Host:
         command = self.control_plane[0].join_command("--control-plane")
-        host.launch([*command, *self._preloads()]).wait_for_text(CLUSTER_READY)
+        host.launch([*command, *self.preloads()]).wait_for_text(CLUSTER_READY)
         self.control_plane.append(host)
         return host
 
@@ -188,12 +197,18 @@ class MachineCluster:
 
         wait_until(f"the ready nodes are {expected}", is_whole, tolerate=(Failure,))
 
+    def wait_for_verdict(self, text: str, without: Host | None = None) -> None:
+        """Waits until `martlet status` says this on every control-plane machine that is on."""
+        for host in self.control_plane:
+            if host.machine.is_on and host is not without:
+                host.wait_for_verdict(text)
+
     def wait_until_lost(self, lost: Host, seconds: float) -> None:
         api = next(host for host in self.control_plane if host is not lost).api
         wait_until(f"{lost} isn't ready", lambda: not is_ready(api.get("Node", lost.name)), seconds, (APIError,))
 
     @staticmethod
-    def _preloads() -> list[str | Path]:
+    def preloads() -> list[str | Path]:
         return [word for layout in images.first_versions() for word in ("--preload-image", str(layout))]
 
 

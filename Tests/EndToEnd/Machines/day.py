@@ -10,7 +10,7 @@ from typing import Callable, Iterator
 import images
 import shop
 from api import manifest
-from cluster import DEFAULT_TIMEOUTS, SHORT_TIMEOUTS, Build, Host, MachineCluster
+from cluster import DEFAULT_TIMEOUTS, HEALTHY, SHORT_TIMEOUTS, Build, Host, MachineCluster
 from harness import Failure, Site, wait_until
 from load import HeldConnection, Load
 from report import HEADING, Step
@@ -108,7 +108,7 @@ class Day:
                     step.faults.append(str(failure))
 
     def check(self) -> None:
-        """The cluster and the application are whole, the data is there, and the policies hold."""
+        """The cluster and the application are whole, the data is there, the policies hold, and the verdict is healthy."""
         hosts = self.cluster.hosts
         host = hosts[len(self.steps) % len(self.cluster.control_plane)]
         self.cluster.wait_until_whole()
@@ -117,7 +117,11 @@ class Day:
         self.shop.record(host, f"step-{len(self.steps)}")
         if not self.is_short or len(self.shop.entries) == 1:
             self.shop.check_policies(host)
+        self.check_verdict(HEALTHY)
         self.load.wait_for_answers(2)
+
+    def check_verdict(self, text: str, without: Host | None = None) -> None:
+        self.cluster.wait_for_verdict(text, without)
 
     def serve(self, *hosts: Host) -> None:
         for host in hosts:
@@ -223,6 +227,8 @@ class Day:
             self.load.remove(host.address)
             fault()
             self.cluster.wait_until_lost(host, self.cluster.timeouts.grace_period + self.margin + 30)
+            for text in "1 node is not ready", "1 store member does not answer":
+                self.check_verdict(text, without=host)
             self.load.wait_for_answers(8)
             if before != [other.containers() for other in others]:
                 step.faults.append("containers of the other machines have changed")

@@ -246,6 +246,25 @@ class Cases:
         histories = [span["history"] for span in spans(place)]
         assert set(restored_keys(f"--to-revision={late}", f"--history={histories[0]}", place)) == {"early", "late"}
 
+    def test_a_clone_beside_its_running_original_leaves_its_history(self):
+        flags, place = ("--etcd-archive", "--etcd-snapshot-dir=twins"), "--dir=twins"
+        original = BackupMember("original", *flags)
+        put(original, "early")
+        original.stop()
+        shutil.copytree("original", "clone")
+        original = BackupMember("original", *flags)
+        (first,) = {span["history"] for span in spans(place)}
+        clone = BackupMember("clone", *flags)
+        for name, member in ("of the clone", clone), ("of the original", original):
+            put(member, name)
+        clone.says("archived a snapshot")
+        for member in original, clone:
+            put(member, "last")
+            member.stop()
+        (second,) = {span["history"] for span in spans(place)} - {first}
+        for history, name in (first, "of the original"), (second, "of the clone"):
+            assert set(restored_keys("--to-latest", f"--history={history}", place)) == {"early", name, "last"}
+
     def test_a_bucket_outlasts_a_new_key_and_a_silent_upload_and_is_tried_after_both(self):
         Path("newer-key").write_bytes(os.urandom(32))
         gateway, newer = Gateway(self.weed.port), "--etcd-s3-encryption-key-file=newer-key"

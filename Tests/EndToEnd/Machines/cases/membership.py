@@ -3,7 +3,7 @@
 import signal
 
 from api import manifest
-from cluster import NODE_READY, Host
+from cluster import HEALTHY, NODE_READY, Host
 
 from .case import NAMESPACE, Case, ask, run_back, traces
 
@@ -29,15 +29,21 @@ class Membership(Case):
         self.assertCountEqual(addresses, [host.address for host in self.cluster.control_plane])
         self.assertEqual([member for member in members if member.get("isLearner")], [])
         first.api.apply(manifest("ConfigMap", "written", "default", data={"by": self.id()}))
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_each_machine_is_one_voting_member(self) -> None:
         self.assert_members()
+
+    def test_status_on_a_worker_says_where_to_ask(self) -> None:
+        (worker,) = self.cluster.workers
+        self.assertIn("this machine is a worker", worker.martlet("status", "--data-dir", worker.data, check=False).errors)
 
     def test_a_worker_goes_on_when_the_machine_that_it_joined_is_lost(self) -> None:
         a, b, _, worker = self.cluster.hosts
         a.machine.lose_power()
         try:
             self.cluster.wait_until_lost(a, 90)
+            self.cluster.wait_for_verdict("a: NotReady")
             run_back(b.api, "meanwhile", "worker", 30080)
             self.assertEqual(ask(worker.address, 30080), ["back"])
             self.assertEqual(b.kubectl("logs", "-n", NAMESPACE, "meanwhile").output, "back is listening\n")
@@ -49,12 +55,13 @@ class Membership(Case):
         finally:
             a.machine.power_on()
             a.up()
-        self.cluster.wait_until_whole()
+        self.assert_members()
 
     def test_a_dead_machine_is_removed_and_another_takes_its_name(self) -> None:
         a, _, dead = self.cluster.control_plane
         dead.machine.lose_power()
         self.cluster.wait_until_lost(dead, 90)
+        self.cluster.wait_for_verdict(f"{dead}: no answer")
         a.martlet("remove", dead.name, "--kubeconfig", a.kubeconfig)
         self.cluster.control_plane.remove(dead)
         self.assert_members()

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 import shop
-from cluster import NODE_READY, Host, MachineCluster
+from cluster import HEALTHY, NODE_READY, Host, MachineCluster
 from harness import Site, wait_until
 from harness.machine import ip
 
@@ -103,13 +103,16 @@ while True: raw.sendto(bytes([0, 0, 255, 255]) + bytes(16), ("{self.pod_address(
         self.assertEqual(self.losses(), losses)
 
     def test_a_closed_port_is_named(self):
+        self.cluster.wait_for_verdict(HEALTHY)
         self.switch("udp dport 8472 drop")
         self.wait_for_event("PathDown", "allow UDP port 8472")
         wait_until("b's network is unavailable", lambda: self.condition(self.b).get("status") == "True", 60)
         self.assertIn("UDP port 8472", self.condition(self.b)["message"])
         self.assertEqual(self.condition(self.a), {})
+        self.cluster.wait_for_verdict("The pod network is cut")
         self.switch()
         wait_until("b's network is available", lambda: self.condition(self.b)["status"] == "False", 60)
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_running_pods_follow_a_switch_that_drops_large_packets(self):
         self.switch("udp dport 8472 ip length 1401-1500 drop")

@@ -7,7 +7,8 @@ import socket
 import time
 
 import shop
-from cluster import NODE_READY
+from api import API
+from cluster import HEALTHY, NODE_READY, MachineCluster
 from harness import Failure, wait_until
 
 from .case import NAMESPACE, Case, run_back
@@ -42,17 +43,8 @@ class OneAddress(Case):
         wait_until("the address serves", is_served, tolerate=shop.REQUEST_ERRORS, interval=0.05)
         return time.monotonic() - began
 
-    def wait_for_verdict(self, text, hosts=None):
-        def says(host):
-            if text not in (said := host.martlet("status", "--data-dir", host.data, check=False).output):
-                raise Failure(f"{host}: {said}")
-            return True
-
-        for host in hosts or self.cluster.control_plane:
-            wait_until(f"the verdict has '{text}'", lambda host=host: says(host), tolerate=(Failure,))
-
     def test_joined_machines_are_healthy_and_have_the_domain(self):
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict(HEALTHY)
         b = self.cluster.control_plane[1]
         run_back(b.api, "inside", "b", 30070)
         self.assertIn("svc.corp.example", b.kubectl("exec", "-n", NAMESPACE, "inside", "--", "cat", "/etc/resolv.conf").output)
@@ -84,16 +76,16 @@ class OneAddress(Case):
             wait_until(f"the {kind} has the address alone", lambda: published() == [self.address])
         self.seconds_until_served()
         self.assertEqual(shop.get(self.address, shop.HTTP), ["back"])
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_it_outlasts_a_power_cut_and_a_planned_stop(self):
         lost = self.holder()
         lost.machine.lose_power()
         self.assertLess(self.seconds_until_served(), 5)
-        self.wait_for_verdict("1 store member does not answer", [self.holder()])
+        self.cluster.wait_for_verdict("1 store member does not answer")
         lost.machine.power_on()
         lost.up()
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict(HEALTHY)
         stopped = self.holder()
         stopped.stop(signal.SIGTERM)
         self.assertLess(self.seconds_until_served(), 1)
@@ -109,7 +101,7 @@ class OneAddress(Case):
             host = self.holder()
             with self.hung([host], part):
                 wait_until(f"it leaves the hung {part}", lambda host=host: self.holder() is not host, 20)
-            self.wait_for_verdict("Nothing is failing")
+            self.cluster.wait_for_verdict(HEALTHY)
 
     @contextlib.contextmanager
     def hung(self, hosts, part):
@@ -127,13 +119,13 @@ class OneAddress(Case):
             time.sleep(15)
             self.holder()
             self.assertEqual(shop.get(self.address, shop.HTTP), ["back"])
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_the_verdict_names_hung_controllers_a_dead_webhook_and_a_certificates_end(self):
         a = self.cluster.control_plane[0]
         with self.hung(self.cluster.control_plane, "controllers"):
-            self.wait_for_verdict("No controller manager is working")
-        self.wait_for_verdict("Nothing is failing")
+            self.cluster.wait_for_verdict("No controller manager is working")
+        self.cluster.wait_for_verdict(HEALTHY)
         rule = {"apiGroups": ["example.com"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]}
         hook = {"name": "check.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"], "rules": [rule],
                 "clientConfig": {"service": {"namespace": NAMESPACE, "name": "absent"}}}
@@ -141,13 +133,13 @@ class OneAddress(Case):
         file.write_text(json.dumps({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
                                     "metadata": {"name": "check"}, "webhooks": [hook]}))
         a.kubectl("apply", "-f", str(file))
-        self.wait_for_verdict("The webhook check.example.com refuses")
+        self.cluster.wait_for_verdict("The webhook check.example.com refuses")
         a.kubectl("delete", "-f", str(file))
         a.api.apply(shop.ingress("site", NAMESPACE, shop.HOST_NAME, "back", "tls"))
-        self.wait_for_verdict('Secret "tls" not found')
+        self.cluster.wait_for_verdict('Secret "tls" not found')
         a.api.apply(shop.tls_secret(NAMESPACE))
-        self.wait_for_verdict("expires at")
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict("expires at")
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_the_verdict_names_a_manifest_until_it_is_mended_or_deleted(self):
         files = [host.data / "manifests/mine.yaml" for host in self.cluster.control_plane]
@@ -155,10 +147,10 @@ class OneAddress(Case):
         for mend in lambda file: file.write_text(good), lambda file: file.write_text(good), lambda file: file.unlink():
             for file in files:
                 file.write_text("kind: [")
-            self.wait_for_verdict("A manifest can't be applied")
+            self.cluster.wait_for_verdict("A manifest can't be applied")
             for file in files:
                 mend(file)
-            self.wait_for_verdict("Nothing is failing")
+            self.cluster.wait_for_verdict(HEALTHY)
 
     def test_a_copy_of_a_worker_is_refused_and_a_move_is_not(self):
         (worker,) = self.cluster.workers
@@ -187,17 +179,17 @@ class OneAddress(Case):
         (c.data / ".martlet-copy-of").unlink()
         c.up()
         self.assertIn([f"https://{c.address}:2380"], [member["peerURLs"] for member in a.store_members()])
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_it_avoids_a_machine_whose_port_is_taken(self):
         host = self.holder()
         host.martlet("down", "--data-dir", host.data)
         stranger = host.machine.start(["busybox", "httpd", "-f", "-p", "80"], log="httpd")
         host.up()
-        self.wait_for_verdict("Another program has port 80")
+        self.cluster.wait_for_verdict("Another program has port 80")
         wait_until("its priority is low", lambda: (host.data / "run/keepalived.priority").read_text() == "40\n")
         stranger.send(signal.SIGKILL)
-        self.wait_for_verdict("Nothing is failing")
+        self.cluster.wait_for_verdict(HEALTHY)
 
     def test_the_first_machine_is_removed_by_name_after_its_node(self):
         a, b, _ = self.cluster.control_plane
@@ -217,3 +209,35 @@ class OneAddress(Case):
         b.up(f"--virtual-ip={self.address}")
         self.assertIn("has since changed --virtual-ip to none", b.service.text)
         self.assertNotIn(self.address, b.kubeconfig.read_text())
+
+
+class TwoClustersByIPv6(Case):
+    """Two clusters share a LAN without IPv4, and each has a virtual IP."""
+
+    families = (6,)
+
+    def test_each_address_stays_with_its_cluster(self):
+        def holders(address):
+            machines = [machine for machine in self.site.machines if machine.is_on]
+            return [machine.name for machine in machines if f" {address}/" in machine.run(["ip", "address"]).output]
+
+        def answers(host, address):
+            return wait_until(f"{address} answers", lambda: API(address, host.kubeconfig).items("Node"), tolerate=(Failure,))
+
+        ours, theirs = (self.site.network.addresses(number)[0] for number in (200, 201))
+        other = MachineCluster(self.site, self.build)
+        for cluster, name, address in (self.cluster, "a", ours), (other, "x", theirs):
+            first = cluster.install(name)
+            first.flags.append(f"--virtual-ip={address}")
+            cluster.found(first)
+        b = self.cluster.join(self.cluster.install("b"))
+        self.cluster.join(self.cluster.install("c"))
+        self.assertIn(f"https://[{ours}]:6443", b.kubeconfig.read_text())
+        self.assertEqual(len(answers(b, ours)), 3)
+        (name,) = holders(ours)
+        next(host for host in self.cluster.hosts if host.name == name).machine.lose_power()
+        wait_until("another machine has the address", lambda: holders(ours), 5)
+        self.assertEqual(len(answers(b, ours)), 3)
+        self.assertEqual((len(holders(ours)), holders(theirs)), (1, ["x"]))
+        self.assertEqual(len(answers(other.hosts[0], theirs)), 1)
+        other.wait_for_verdict(HEALTHY)

@@ -7,6 +7,7 @@ from pathlib import Path
 import images
 import shop
 from api import manifest
+from cluster import HEALTHY
 from harness import wait_until
 
 from .case import NAMESPACE, Case, quick, traces, wait_for_pod
@@ -91,6 +92,14 @@ class OwnResolver(Case):
             self.stop_dnsmasq()
             self.start_dnsmasq(*flags)
             self.assert_both_work()
+
+    def test_the_verdict_names_a_dead_upstream_server(self):
+        self.host.wait_for_verdict(HEALTHY)
+        self.stop_dnsmasq()
+        self.in_pod("nslookup -type=A unknown.test")
+        self.host.wait_for_verdict("Pods on pihole get no answer from the name servers ::1", 40)
+        self.start_dnsmasq()
+        self.host.wait_for_verdict(HEALTHY, 20)
 
     def test_a_published_port_takes_no_queries(self):
         rule = "fib daddr type local udp dport 53 redirect to :5300"

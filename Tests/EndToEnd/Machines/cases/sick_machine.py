@@ -7,7 +7,7 @@ import time
 import registry
 import shop
 from api import manifest
-from cluster import NODE_READY, kubectl_path
+from cluster import HEALTHY, NODE_READY, kubectl_path
 from harness import wait_until
 
 from .case import NAMESPACE, Case, ask, quick, run_back, wait_for_pod
@@ -36,7 +36,9 @@ class SickMachine(Case):
             conditions = self.api.get("Node", "sick")["status"]["conditions"]
             return next((each for each in conditions if (each["type"], each["status"]) == ("Ready", status)), None)
 
-        return wait_until(f"Ready is {status}", find, seconds)
+        condition = wait_until(f"Ready is {status}", find, seconds)
+        self.host.wait_for_verdict(HEALTHY if status == "True" else "1 node is not ready")
+        return condition
 
     @quick
     def test_the_network_is_restored(self):
@@ -46,6 +48,7 @@ class SickMachine(Case):
 
     @quick
     def test_a_read_only_disk_is_reported_until_it_recovers(self):
+        self.ready_condition("True")
         (folder,) = self.host.data.glob("*/runtime")
         self.shell(f"mount --bind -o ro {folder} {folder}")
         try:
