@@ -146,7 +146,9 @@ class Facts(unittest.TestCase):
                     self.assertEqual([float(number.replace(",", "")) * UNITS[unit] for number, unit in numbers], eval(f"[{in_code}]"))
 
     def test_metrics_exist_unless_listed_as_missing(self):
-        files = [set(re.findall(r'(?<=[")])[a-z0-9_]+(?=["\\{ ])', text)) for text in SOURCES.values()]
+        # `addHealth` appends two names to its caller's prefix.
+        texts = [text + source("BackupProgress") * (".addHealth(" in text) for text in SOURCES.values()]
+        files = [set(re.findall(r'(?<=[")])[a-z0-9_]+(?=["\\{ ])', text)) for text in texts]
         mentioned, missing = set(), set()
         for page in PAGES.values():
             mentioned.update(METRIC.findall("\n".join(code_lines(page))))
