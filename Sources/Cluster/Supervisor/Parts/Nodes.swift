@@ -84,8 +84,8 @@ final class Nodes: Part {
     processes.stop("node", "proxy")
   }
 
-  /// Removes the Ingress port annotation of an earlier start, which would cause warnings about pods that now use those
-  /// ports. After a failure, the next start tries again.
+  /// Records that the nodes have no Ingress ports, so that no Ingress publishes their addresses, and no pod on those
+  /// ports gets a warning. After a failure, the next start tries again.
   private func announceNoIngress(_ api: APIClient) async {
     let patch: Value = IngressPorts(http: 0, https: 0).nodePatch
     for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }

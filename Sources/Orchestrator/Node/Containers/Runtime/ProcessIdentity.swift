@@ -58,8 +58,7 @@ struct ProcessIdentity: Sendable {
   ///
   /// - Parameter process: a pidfd that was opened while the process was alive.
   static func exitCode(of pid: pid_t, process: Int32) -> Int32? {
-    // Until its parent reaps it, the process is a zombie in /proc. The state is the field after the name, and the exit
-    // status is the last field: proc_pid_stat(5).
+    // Until its parent reaps it, the process is a zombie in /proc.
     var status: Int32? = ProcessStatus(of: "\(pid)")?.exitStatus
     // Once the process is reaped, PIDFD_GET_INFO has the status (since Linux 6.15). It fills 64 bytes, which begin with
     // a mask and end with the status.
