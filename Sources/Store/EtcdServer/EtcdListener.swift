@@ -164,9 +164,14 @@ public final class EtcdListener: Sendable {
     try await listen(on: .tcp(host: host, port: port))
   }
 
+  private static let lastAnswers: TimeAmount = .milliseconds(250)
+
   /// Accepts no more, ends streams, lets calls in flight end for a while (`HTTP2Limits.drainTimeout`), closes
   /// the rest.
-  public func shutdown() async {
+  ///
+  /// - Parameter hasFailed: whether the replica has stopped. It answers no more calls, so their connections close as
+  ///   soon as its last answers are out, and the clients go to another member.
+  public func shutdown(hasFailed: Bool = false) async {
     let channels = channels.withLock { channels in
       channels.isShutDown = true
       return channels
@@ -178,6 +183,7 @@ public final class EtcdListener: Sendable {
     }
     for connection in channels.connections.values {
       connection.eventLoop.execute { Self.drain(connection) }
+      if hasFailed { connection.eventLoop.scheduleTask(in: Self.lastAnswers) { connection.close(promise: nil) } }
     }
     for connection in channels.connections.values { try? await connection.closeFuture.get() }
     for bound in loops.values {

@@ -247,7 +247,7 @@ public struct MemberServer {
       log.info("stopping")
     }
     if failure == nil { await handOverLeadership(replica) }
-    await server.shutdown()
+    await server.shutdown(hasFailed: failure != nil)
     await archives.stop(flushes: failure == nil)
     await network.stop()
     replica.stop()

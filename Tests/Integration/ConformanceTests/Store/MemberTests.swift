@@ -161,6 +161,19 @@ extension StoreConformance {
       #expect(quickest < .seconds(3), "well within an election time-out")
     }
 
+    /// A removed member runs for one more election timeout, and takes writes that no leader will answer.
+    @Test func aRemovedMemberEndsTheCallsThatItCannotAnswer() throws {
+      let cluster = try StoreCluster(members: 3, flags: ["--election-timeout", "4000", "--strict-reconfig-check=false"])
+      let leader = try cluster.leader()
+      let removed = cluster.members[(leader + 1) % 3]
+      let etcdctl = try #require(Peers.etcdctl)
+      let id = try #require(try members(cluster).first { $0.name == removed.name }).id
+      let removal = try etcdctl.run(["--endpoints", cluster.members[leader].endpoint, "member", "remove", id])
+      try #require(removal.output.contains("removed from cluster"), "\(removal.errors)")
+      let put = try etcdctl.run(["--endpoints", removed.endpoint, "--command-timeout=12s", "put", "a", "b"])
+      #expect(put.errors.contains("Unavailable") && !put.errors.contains("deadline exceeded"), "\(put.errors)")
+    }
+
     /// What keeps a member from joining is said in one line.
     @Test func joiningWhatIsNotThere() throws {
       let cluster = try GrowingCluster()
