@@ -52,6 +52,16 @@ import Testing
     #expect(cluster.cores[0].cluster.alarms.isEmpty)
   }
 
+  @Test func anAlarmForARefusedWriteIsLogged() throws {
+    let cluster = try CoreCluster(members: 1)
+    cluster.tick(30)
+    for isAutomatic in [false, true] {
+      let alarm = ClusterCommand.setAlarm(Alarm(.noSpace, member: NodeID(1)), isActive: true, isAutomatic: isAutomatic)
+      cluster.act(0) { $0.change(alarm, token: 1, sink: RecordingSink()) }
+      #expect(cluster.warnings.contains { $0.contains("has reached the quota") } == isAutomatic)
+    }
+  }
+
   /// The next write was refused for want of space.
   @Test("What a compaction has freed shows though nobody writes")
   func idleCompaction() throws {

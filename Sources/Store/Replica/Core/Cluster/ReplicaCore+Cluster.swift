@@ -21,6 +21,10 @@ extension ReplicaCore {
     guard !changes.isFull else {
       return effects.fail(token, .tooManyRequests, to: sink)
     }
+    // The server raises this alarm for a write that would cross the quota.
+    if case .setAlarm(let alarm, isActive: true, isAutomatic: true) = command, alarm.kind == .noSpace {
+      effects.warnings.append(noSpaceWarning)
+    }
     let deadline = now.advanced(by: settings.requestTimeout)
     if role == .leader {
       changes.queued.append(
