@@ -64,7 +64,7 @@ public struct ArchiveStatus: BackupProgress {
   /// One line about the progress, without errors.
   public func summary(at now: Int64) -> String {
     if waitsForUpgrade { return "changes go to \(destination) once all members are upgraded, and the upgrade is final" }
-    guard let newestChange else { return "changes go to \(destination); none is archived yet" }
+    guard let newestChange else { return "changes go to \(destination); this member has seen none there yet" }
     guard !isWriter else { return "changes go to \(destination); the newest is \(max(now - newestChange, 0))s old" }
     return "changes go to \(destination) through another member; \(max(now - checked, 0))s ago, the newest was "
       + "\(max(checked - newestChange, 0))s old"

@@ -89,7 +89,10 @@ struct RepairCommand: AsyncParsableCommand {
         .caused(by: error)
     }
     try files.keepAside(until: nil)
-    CtlOutput.line("removed member \(GoText.member(id)); its files are kept in \(kept)")
+    let title: String = "member \(GoText.member(id))"
+    CtlOutput.line("\(old == nil ? title + " is already removed" : "removed " + title); its files are kept in \(kept)")
+    // A member that has never started has no name.
+    let name: String = replaced.name.isEmpty ? "NAME" : replaced.name
     let added: Etcdserverpb_MemberAddResponse
     do {
       added = try await calling {
@@ -102,12 +105,12 @@ struct RepairCommand: AsyncParsableCommand {
       }
     } catch {
       throw StartFailure(
-        "the member could not be added again (\(error)): add it with 'martlet ctl member add \(replaced.name) "
+        "the member could not be added again (\(error)): add it with 'martlet ctl member add \(name) "
           + "--peer-urls=\(replaced.peerUrls.joined(separator: ","))'"
       ).caused(by: error)
     }
     let members = added.members.flatMap { member in
-      member.peerUrls.map { "\(member.id == added.member.id ? replaced.name : member.name)=\($0)" }
+      member.peerUrls.map { "\(member.id == added.member.id ? name : member.name)=\($0)" }
     }
     try files.prepareJoin(
       ClusterIdentity(cluster: cluster.header.clusterID, member: NodeID(added.member.id)),
@@ -129,7 +132,7 @@ struct RepairCommand: AsyncParsableCommand {
         "the cluster no longer lists member \(GoText.member(id)), and its files don't have its peer URLs: give "
           + "--peer-urls. Nothing was changed")
     }
-    return .with { ($0.name, $0.peerUrls) = (known?.name ?? "NAME", urls) }
+    return .with { ($0.name, $0.peerUrls) = (known?.name ?? "", urls) }
   }
 
   /// What is wrong with the files; nil if nothing is.

@@ -17,7 +17,7 @@ final class GuestGate: GRPCServerDelegate {
   static let refusal: GRPCStatus = GRPCStatus(
     .permissionDenied,
     "\(EtcdError.permissionDenied.text): only root outside of pods and the user who started the cluster may do this "
-      + "(see martlet up --open-store)")
+      + "(see martlet up --open-store, or martlet store --trusted-uids)")
 
   private unowned let server: ServerLoop
   private let front: any ReplicaFront
