@@ -9,7 +9,7 @@ import StoreMember
 
 /// What a `RestorePreview` needs to know of one state of a cluster.
 public struct ClusterOutline: Sendable {
-  private static let systemNamespace: String = "/registry/namespaces/kube-system"
+  private static let systemNamespace: String = PastState.namespacesPrefix + "kube-system"
   /// The objects whose contents are compared between two states.
   private static let compared: [String] = [
     "/registry/cronjobs/", "/registry/jobs/", systemNamespace, PastState.volumesPrefix, PastState.nodesPrefix,

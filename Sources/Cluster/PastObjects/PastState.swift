@@ -14,6 +14,7 @@ public struct PastObject: Sendable {
 public struct PastState {
   static let definitionsPrefix: String = "/registry/apiextensions.k8s.io/customresourcedefinitions/"
   static let volumesPrefix: String = "/registry/persistentvolumes/"
+  static let namespacesPrefix: String = "/registry/namespaces/"
   static let nodesPrefix: String = "/registry/minions/"
   /// All objects' keys begin with this.
   static let root: String = "/registry/"

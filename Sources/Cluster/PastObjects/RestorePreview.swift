@@ -111,12 +111,19 @@ public struct RestorePreview {
       "these claims' volumes were made later; their data stays, and 'martlet undelete pvc NAME -n NAMESPACE --revision "
         + "\(later.revision)' puts it back",
       volumes: later.volumes.filter { restored.volumes[$0.key] == nil }.values)
-    let erased: [VolumeView] = restored.volumes.filter { later.volumes[$0.key] == nil }.values.filter { volume in
+    let deleted: [VolumeView] = restored.volumes.filter { later.volumes[$0.key] == nil }.values.filter {
+      $0.trashNode != nil
+    }
+    func isErased(_ volume: VolumeView) -> Bool {
       volume.trashNode.flatMap { later.nodes[$0] }.flatMap { VolumeInventory.hasDirectory(of: volume, on: $0) } == false
     }
+    // A node erases its trash also while the cluster is down, so the Node's inventory may be out of date.
+    add(
+      "these claims get their data back from their nodes' trash, unless a node has erased it since its last report",
+      volumes: deleted.filter { !isErased($0) })
     add(
       "THE DATA OF THESE CLAIMS IS GONE, so their pods will wait until you delete them and their claims",
-      volumes: erased)
+      volumes: deleted.filter(isErased))
     return found
   }
 }

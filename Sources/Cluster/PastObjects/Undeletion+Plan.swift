@@ -38,7 +38,7 @@ extension Undeletion {
       }
     }
     for namespace in Set(candidates.map { AnyObjectView($0.object).namespace }).subtracting([""]).sorted() {
-      let key: String = "/registry/namespaces/\(namespace)"
+      let key: String = PastState.namespacesPrefix + namespace
       guard found[key] == nil, try await present(key) == nil else { continue }
       hints.append("The namespace \(namespace) doesn't exist: create it, or undelete it, before you apply this.")
     }
@@ -55,7 +55,7 @@ extension Undeletion {
     let view: AnyObjectView = AnyObjectView(claim)
     var seen: Set<String?> = [current["spec"]["volumeName"].string, nil]
     let deletions: [Deletions.Deletion] = (claimDeletions[key] ?? []).reversed()
-    let earlier: [(volume: String?, command: String)] =
+    let others: [(volume: String?, command: String)] =
       deletions.map { deletion in
         let time: String = deletion.time.map { " (deleted at \(TypedTime.text($0)))" } ?? ""
         return (
@@ -65,8 +65,8 @@ extension Undeletion {
       } + [(claim["spec"]["volumeName"].string, "this command again")]
     let step: String =
       exists ? "scale its workload to 0, delete the claim, and" : "leave the claim and its workload out at first, and"
-    return earlier.filter { seen.insert($0.volume).inserted }.map {
-      "\(claim.title) HAD ANOTHER VOLUME BEFORE, \($0.volume ?? ""). To get that data, \(step) run \($0.command)."
+    return others.filter { seen.insert($0.volume).inserted }.map {
+      "\(claim.title) HAS ALSO HAD ANOTHER VOLUME, \($0.volume ?? ""). To get that data, \(step) run \($0.command)."
     }
   }
 

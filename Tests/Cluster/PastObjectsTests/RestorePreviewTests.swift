@@ -58,4 +58,19 @@ import Testing
         "namespaces shop", "cronjobs n/ran", "secrets n/revoked", "n/late (v)",
       ])
   }
+
+  @Test func aDeletedVolumeIsNamedEvenIfItsNodeHasReportedNoErasure() throws {
+    let volume: Value = [
+      "apiVersion": "v1", "kind": "PersistentVolume",
+      "metadata": [
+        "name": "v", "labels": ["kubernetes.io/hostname": "one"],
+        "annotations": ["pv.kubernetes.io/provisioned-by": Value(StorageClassView.localProvisioner)],
+      ],
+      "spec": ["claimRef": ["namespace": "n", "name": "data"], "persistentVolumeReclaimPolicy": "Delete"],
+    ]
+    let past = outline(1, ["persistentvolumes/v": volume])
+    #expect(RestorePreview(restoring: past, over: past).warnings.isEmpty)
+    let warning = try #require(RestorePreview(restoring: past, over: outline(9)).warnings.first)
+    #expect(warning.contains("unless a node has erased it") && warning.hasSuffix("n/data (v on one)"))
+  }
 }

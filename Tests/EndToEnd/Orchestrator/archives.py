@@ -8,6 +8,7 @@ import os
 import random
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import threading
@@ -349,6 +350,9 @@ class Cases:
         history = martlet("history secret/login -n shop")
         assert re.search(r"created by kubectl-client-side-apply.*changed by kubectl-label.*\+ +colour: red.*deleted", history, re.S), history
 
+        alone = subprocess.run([MARTLET, "undelete", "secret", "login", "-n", "shop", "--data-dir=shop"],
+                               capture_output=True, text=True, timeout=120, check=True)
+        assert "kind: Secret" in alone.stdout and "The namespace shop doesn't exist" in alone.stderr, alone
         manifests = martlet("undelete namespace shop")
         assert not re.search(r"kind: (Pod|ReplicaSet|Endpoint)|clusterIP|nodePort|status:|ownerRef|" + old_uid, manifests), manifests
         kubectl("apply -f -", manifests)
@@ -358,6 +362,9 @@ class Cases:
         assert kubectl("get pvc/data widget/gear secret/login -o jsonpath={..volumeName}{..teeth}{..colour}") == "disk12red"
         martlet("undelete namespace shop", fails="nothing to put back")
         assert "the newest is" in json.loads(martlet("status -o json -n default"))["backups"]["archives"][0]["summary"]
+        assert "coredns-custom" not in martlet("status -n default")
+        kubectl("create configmap coredns-custom --namespace=kube-system")
+        wait_for("the status warns of k3s's ConfigMap", lambda: "coredns-custom has no effect" in martlet("status -n default"))
         kubectl("create configmap later")
         assert re.search(r"is newer by.*configmaps[ |]+\d+[ |]+[1-9].*Nothing was changed", martlet(f"snapshot restore --dry-run --to-time={moment}"), re.S)
         assert "can be restored" in martlet("snapshot verify saved.tar")
