@@ -25,7 +25,8 @@ struct CertificateCommand: ParsableCommand {
 
     @Option(
       help: ArgumentHelp(
-        "Continue without this worker; after 'rotate-ca' it has to join again. May be repeated.", valueName: "node"))
+        "Continue without what the command names as absent: a worker, which has to join again after 'rotate-ca', an "
+          + "API server's address, or kube-root-ca.crt. May be repeated.", valueName: "name"))
     var skip: [String] = []
 
     func rotate(to goal: RotationPlan.Step) async throws {

@@ -13,7 +13,8 @@ struct IngressCommand: AsyncParsableCommand {
     commandName: "ingress",
     abstract: "Serve Ingresses on this node: HTTP, HTTPS, WebSockets and gRPC.",
     discussion: """
-      Serves the Ingresses of the class 'martlet', which is the default one, and passes requests straight to pods. \
+      Serves the Ingresses of every class with the controller martlet.io/ingress, such as the default class 'martlet', \
+      and passes requests straight to pods. \
       The ports are open only while there is such an Ingress. A port that is in use is retried every two seconds.
 
       A second process with the same --handover-socket takes the ports from the first without a failed request.
