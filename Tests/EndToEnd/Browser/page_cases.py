@@ -107,6 +107,19 @@ def draws_what_full_screen_programs_send(_, page):
         assert page.run(script) == rows, sent
 
 
+def gives_a_starting_pod_the_time_of_its_probes(_, page):
+    for probe, tone in [({}, "bad"), ({"startupProbe": {"periodSeconds": 10, "failureThreshold": 60}}, "busy")]:
+        script = f"""import('/ui/states.js').then(({{ podState }}) => {{
+          const startedAt = new Date(Date.now() - 300000).toISOString();
+          return podState({{
+            metadata: {{ creationTimestamp: startedAt }},
+            spec: {{ nodeName: 'one', restartPolicy: 'Always', containers: [{json.dumps({"name": "a", **probe})}] }},
+            status: {{ phase: 'Running', containerStatuses: [{{ name: 'a', state: {{ running: {{ startedAt }} }} }}] }},
+          }}).tone;
+        }})"""
+        assert page.run(script) == tone, probe
+
+
 def edits_yaml_after_a_dry_run(cluster, page):
     page.go("#/object/apps/Deployment/shop/web/yaml")
     page.click("Edit")
@@ -331,6 +344,7 @@ CASES = [
     watches_a_rollout_and_scales,
     reads_logs_and_uses_a_terminal,
     draws_what_full_screen_programs_send,
+    gives_a_starting_pod_the_time_of_its_probes,
     edits_yaml_after_a_dry_run,
     rolls_back,
     finds_a_pod_by_keyboard_and_explains_it,
