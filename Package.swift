@@ -266,7 +266,7 @@ folder("Sources/Cluster") {
   library("Supervisor", strict + unoptimized)
     .uses("CLinux ClusterPlan Controllers Diagnostics HTTP1Client Images KubeAPI KubeClient Linux Machines Netfilter")
     .uses("NodeAgent Primitives Replica StoreMember PKI ReverseProxy NodeNetwork ClusterSettings SnapshotStorage")
-    .uses("Logging RequestHandlers IngressRules ClusterHealth")
+    .uses("Logging RequestHandlers IngressRules")
   library("Backup", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdStorage EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging LargeFiles")
@@ -394,8 +394,7 @@ folder("Tests/Orchestrator") {
   tests("NodeAgentTests", looseImports, data: ["Golden"])
     .uses("HostEnvironment KubeAPI NodeAgent Netfilter CLinux HTTP1Client HTTPServer TestKit martlet-shim-fixture DNS")
     .uses("SPDY ClusterDNS Containers Images KubeClient Linux Primitives HTTP2 PluginRPC VolumeMounts Devices CRIProto")
-    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy PKI SwiftASN1 X509 Crypto")
-    .uses("LocalVolumeRules")
+    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy LocalVolumeRules")
 }
 
 folder("Tests/Shared") {

@@ -13,8 +13,7 @@ public struct BackupEvents: Sendable {
 
   public init(of saver: SnapshotSaver, log: Logger) {
     let name: String = (try? MachineState(directory: saver.dataDirectory))?.firstNode?.name ?? saver.machine
-    // `kubectl describe node` finds events whose uid is the node's name.
-    node = ["apiVersion": "v1", "kind": "Node", "metadata": ["name": Value(name), "uid": Value(name)]]
+    node = NodeView.eventSubject(name)
     do {
       let client: APIClient = try APIClient(
         Kubeconfig(path: saver.dataDirectory + "/kubeconfig"), userAgent: "martlet-backup")

@@ -98,14 +98,15 @@ import Testing
     namespace["metadata"]["deletionTimestamp"] = Value(Timestamp(secondsSinceEpoch: 0))
     let faults: [ClusterFault?] = [
       .ofLeader(lease, now: Timestamp(secondsSinceEpoch: 20)), .ofLeader(lease, now: Timestamp(secondsSinceEpoch: 21)),
-      .ofPodNetwork(["a": ["lost"]]), .ofPodNetwork(["a": ["b"], "b": []]),
+      .ofPodNetwork(["a": ["lost"]]), .ofPodNetwork(["a": ["b"], "b": [], "c": ["b"]]),
+      .ofPodNetwork(["a": ["b"], "b": ["a"]]),
       .ofNamespace(AnyObjectView(namespace), now: Timestamp(secondsSinceEpoch: 300)),
       .ofNamespace(AnyObjectView(namespace), now: Timestamp(secondsSinceEpoch: 301)),
     ]
     verdict.add(faults: faults.compactMap(\.self))
     #expect(
       verdict.value["headlines"].strings == [
-        "No scheduler is working", "The pod network is cut", "The deletion of the namespace shop is stuck",
+        "No scheduler is working", "1 node does not answer", "The pod network is cut", "The deletion of the namespace shop is stuck",
       ])
   }
 

@@ -104,10 +104,10 @@ final class Nodes: Part {
 
   /// A node may not give itself a role. A value that the operator has set stays.
   private func labelAsControlPlane(_ node: ClusterShape.Node, _ api: APIClient) async {
-    let key = "node-role.kubernetes.io/control-plane"
     do {
-      guard try await !NodeView(api.get(.nodes, name: node.name)).labels.has(key) else { return }
-      try await api.patch(.nodes, name: node.name, .strategicMerge, ["metadata": ["labels": [key: ""]]])
+      guard try await !NodeView(api.get(.nodes, name: node.name)).isControlPlane else { return }
+      try await api.patch(
+        .nodes, name: node.name, .strategicMerge, ["metadata": ["labels": [NodeView.controlPlaneLabel: ""]]])
     } catch {
       say(
         "warning: node {node} lacks the control-plane label until the next start: {error}",

@@ -1,4 +1,3 @@
-import ClusterHealth
 import ClusterPlan
 import Diagnostics
 import Glibc
@@ -16,8 +15,6 @@ import Primitives
 /// It starts before the store, so that a machine without a quorum can still bring requests to its pods.
 final class VirtualAddress: Part {
   static let name: String = "keepalived"
-  /// On the Node of a machine that may hold the address. Controllers publish it for Ingresses and LoadBalancers.
-  private static let annotation: String = "martlet.io/virtual-ip"
   private static let check: (interval: Duration, timeout: Duration) = (.seconds(1), .seconds(2))
   private static let firstElection: Duration = .seconds(15)
   /// keepalived must not keep the address for a `martlet up` that was killed. The subshell sees that by its input's end.
@@ -147,8 +144,8 @@ final class VirtualAddress: Part {
     guard !shape.isWorker, shape.network.virtualIPSetting != nil, let node = shape.nodes.first else { return }
     let address: String? = checks != nil && node.slot == nil ? shape.virtualIP?.description : nil
     var annotations: Value = [:]
-    annotations.set(Self.annotation, to: Value(address))
-    annotations.set(ClusterFault.virtualIPProblemKey, to: Value(Self.problem(of: shape)))
+    annotations.set(NodeView.virtualIPKey, to: Value(address))
+    annotations.set(NodeView.virtualIPProblemKey, to: Value(Self.problem(of: shape)))
     do {
       try await access.client().patch(.nodes, name: node.name, .merge, ["metadata": ["annotations": annotations]])
     } catch {

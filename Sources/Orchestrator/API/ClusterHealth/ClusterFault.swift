@@ -55,9 +55,6 @@ public struct ClusterFault: Sendable {
       .filter { $0["type"] == "Warning" && now.since(Events.time(of: $0)) < age }.map { $0["message"].string ?? "" }
   }
 
-  /// The annotation by which a control-plane machine says on its Node why it can't hold the cluster's virtual IP.
-  public static let virtualIPProblemKey: String = "martlet.io/virtual-ip-problem"
-
   public static func ofVirtualIP(_ reason: String) -> ClusterFault {
     ClusterFault(headline: "No machine can hold the virtual IP", cause: reason)
   }
@@ -80,9 +77,15 @@ public struct ClusterFault: Sendable {
       others.filter { unreachable[$0] != nil }.map { "\(node) can't reach the pods of \($0)" }
     }.sorted()
     guard !cuts.isEmpty else { return nil }
+    let listed: String = cuts.prefix(Verdict.listed).joined(separator: ", ")
+    // A machine that has died stays Ready for a while, and reports no loss of its own.
+    let lost: Set<String> = Set(unreachable.values.joined()).intersection(unreachable.keys)
+    guard lost.contains(where: { unreachable[$0]?.isEmpty == false }) else {
+      return ClusterFault(
+        headline: lost.count == 1 ? "1 node does not answer" : "\(lost.count) nodes do not answer",
+        cause: listed + ". Unless that machine is down or has just started, 'martlet doctor' there names the remedy.")
+    }
     return ClusterFault(
-      headline: "The pod network is cut",
-      cause: cuts.prefix(Verdict.listed).joined(separator: ", ")
-        + ". Unless one of them has just stopped or started, 'martlet doctor' there names the remedy.")
+      headline: "The pod network is cut", cause: listed + ". 'martlet doctor' there names the remedy.")
   }
 }

@@ -51,7 +51,8 @@ struct NodeEntry: CensusEntry {
   /// A port that the Ingress wants here, and another program has.
   let takenPort: Int?
   let hasIngress: Bool
-  /// Nil for a worker. Otherwise why it can't hold the cluster's virtual IP; empty if nothing is in the way.
+  let isControlPlane: Bool
+  /// Why the node's machine can't hold the cluster's virtual IP.
   let virtualIPProblem: String?
   let allocatable: Room
   let trash: (count: Int, bytes: Int64)
@@ -62,13 +63,12 @@ struct NodeEntry: CensusEntry {
     isCordoned = node.isUnschedulable
     pressures = node.conditions.filter { $0["status"] == "True" }.compactMap { $0["type"].string }
       .filter { $0.hasSuffix("Pressure") }
-    unreachable = (node.annotations["martlet.io/unreachable-nodes"].string ?? "").split(separator: ",").map(String.init)
+    unreachable = node.unreachableNodes
     let ports: IngressPorts = IngressPorts(node: object)
     takenPort = ports.states.filter { $0.value == .failed }.keys.min()
     hasIngress = ports.http != 0 || ports.https != 0
-    virtualIPProblem =
-      node.labels.has("node-role.kubernetes.io/control-plane")
-      ? node.annotations[ClusterFault.virtualIPProblemKey].string ?? "" : nil
+    isControlPlane = node.isControlPlane
+    virtualIPProblem = node.annotations[NodeView.virtualIPProblemKey].string.flatMap { $0.isEmpty ? nil : $0 }
     trash = VolumeInventory(of: node).map { ($0.trashCount, $0.trashBytes) } ?? (0, 0)
     let amounts = node.allocatable
     allocatable = Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: amounts["pods"].value)

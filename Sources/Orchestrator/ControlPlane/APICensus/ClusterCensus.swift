@@ -115,10 +115,10 @@ package actor ClusterCensus {
   /// The ready control-plane nodes that can't hold the virtual IP, each with its reason, and whether another can.
   package func virtualIPProblems() async -> (reasons: [String], hasHolder: Bool) {
     await refresh()
-    let all: [(name: String, problem: String)] = nodes.compactMap { node, entry in
-      entry.ready == "True" ? entry.virtualIPProblem.map { (node.name, $0) } : nil
+    let all: Entries<NodeEntry> = nodes.filter { $0.entry.ready == "True" && $0.entry.isControlPlane }
+    let reasons: [String] = all.compactMap { node, entry in
+      entry.virtualIPProblem.map { "On \(node.name), \($0.prefix(300))" }
     }
-    let reasons: [String] = all.filter { !$0.problem.isEmpty }.map { "On \($0.name), \($0.problem.prefix(300))" }
     return (Array(reasons.prefix(Verdict.listed)), reasons.count < all.count)
   }
 

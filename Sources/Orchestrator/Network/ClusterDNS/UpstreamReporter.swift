@@ -19,7 +19,7 @@ struct UpstreamReporter {
 
   /// Runs until the task is cancelled.
   func run() async {
-    let subject: Value = ["apiVersion": "v1", "kind": "Node", "metadata": ["name": Value(node), "uid": Value(node)]]
+    let subject: Value = NodeView.eventSubject(node)
     for await name in forwarder.unanswered.stream {
       var (failures, reported): (Int, ContinuousClock.Instant?) = (0, nil)
       while case let silent = await forwarder.silentServers(for: name), !silent.isEmpty {

@@ -22,7 +22,9 @@ public enum NameServerLink {
   public static func patch(announcing address: IPAddress?) -> Value {
     var annotations: Value = [:]
     annotations.set(annotation, to: Value(address?.description))
-    for key in [PathOptions.annotation, Witnesses.annotation] where address != nil { annotations.set(key, to: .null) }
+    for key in [PathOptions.annotation, NodeView.unreachableKey] where address != nil {
+      annotations.set(key, to: .null)
+    }
     return ["metadata": ["annotations": annotations]]
   }
 

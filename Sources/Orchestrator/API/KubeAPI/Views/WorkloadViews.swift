@@ -4,7 +4,23 @@ public struct NodeView: ObjectView {
 
   /// The reason of `Ready=False` on a node that can start no pod, but still runs and probes those that it has.
   public static let machineProblem: String = "MachineProblem"
+  /// A node may not give itself this label.
+  public static let controlPlaneLabel: String = "node-role.kubernetes.io/control-plane"
+  /// The annotations by which a control-plane machine names the cluster's virtual IP, and why it can't hold it.
+  public static let virtualIPKey: String = "martlet.io/virtual-ip"
+  public static let virtualIPProblemKey: String = "martlet.io/virtual-ip-problem"
+  /// The annotation by which a node lists the watched nodes whose pods it can't reach.
+  public static let unreachableKey: String = "martlet.io/unreachable-nodes"
 
+  /// The subject of a node's events. `kubectl describe node` finds those whose uid is the node's name.
+  public static func eventSubject(_ name: String) -> Value {
+    ["apiVersion": "v1", "kind": "Node", "metadata": ["name": Value(name), "uid": Value(name)]]
+  }
+
+  public var isControlPlane: Bool { labels.has(Self.controlPlaneLabel) }
+  public var unreachableNodes: [String] {
+    (annotations[Self.unreachableKey].string ?? "").split(separator: ",").map(String.init)
+  }
   public var isReady: Bool { condition("Ready")?["status"] == "True" }
   public var isUnschedulable: Bool { object["spec"]["unschedulable"] == true }
   public var taints: [Value] { object["spec"]["taints"].elements }

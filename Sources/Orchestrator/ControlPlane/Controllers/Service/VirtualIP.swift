@@ -5,8 +5,8 @@ import Primitives
 enum VirtualIP {
   /// Nil unless the node may hold it. A worker can write the annotation, but not the label.
   static func of(_ node: NodeView) -> String? {
-    guard node.labels.has("node-role.kubernetes.io/control-plane") else { return nil }
-    return node.annotations["martlet.io/virtual-ip"].string.flatMap { IPAddress($0) }?.description
+    guard node.isControlPlane else { return nil }
+    return node.annotations[NodeView.virtualIPKey].string.flatMap { IPAddress($0) }?.description
   }
 
   /// The addresses to publish for something that these nodes serve: the virtual IP replaces those of its family.

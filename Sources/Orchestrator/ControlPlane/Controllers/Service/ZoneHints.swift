@@ -24,7 +24,7 @@ struct ZoneHints: Sendable {
 
     /// Nil for a node that is not expected to run clients.
     init?(_ node: NodeView) {
-      guard node.isReady, !node.labels.has("node-role.kubernetes.io/control-plane"),
+      guard node.isReady, !node.isControlPlane,
         !node.labels.has("node-role.kubernetes.io/master")
       else { return nil }
       zone = ZoneHints.zone(of: node)

@@ -63,7 +63,7 @@ public struct ClusterNode: Hashable, Sendable {
       options: annotations[PathOptions.annotation].string.flatMap { PathOptions(annotation: $0) })
     isReady = NodeView(node).isReady
     created = node["metadata"]["creationTimestamp"].string ?? ""
-    unreachable = (annotations[Witnesses.annotation].string ?? "").split(separator: ",").map(String.init)
+    unreachable = NodeView(node).unreachableNodes
   }
 
   /// The MAC address of its VXLAN link. A cluster's pod CIDRs differ within 32 adjacent bits, so folding keeps them apart.

@@ -4,7 +4,6 @@
 /// name, which list it in an annotation while they can't reach it. A witness that writes this is alive. Only witnesses
 /// write, so a lost machine costs the API server the same in a cluster of any size.
 struct Witnesses {
-  static let annotation: String = "martlet.io/unreachable-nodes"
   private static let count: Int = 4
 
   private let ring: [ClusterNode]

@@ -37,7 +37,7 @@ struct PathAnnouncer: Sendable {
     guard published.options != options || published.unreachable != lost.sorted() else { return }
     var annotations: Value = [:]
     annotations.set(PathOptions.annotation, to: options.map { Value($0.text) } ?? .null)
-    annotations.set(Witnesses.annotation, to: lost.isEmpty ? .null : Value(lost.sorted().joined(separator: ",")))
+    annotations.set(NodeView.unreachableKey, to: lost.isEmpty ? .null : Value(lost.sorted().joined(separator: ",")))
     do { try await client.patch(.nodes, name: report.node, .merge, ["metadata": ["annotations": annotations]]) } catch {
       logger.debug("cannot annotate the node: {error}", metadata: ["error": "\(error)"])
     }

@@ -161,8 +161,7 @@ public final class Agent: Sendable {
       directory: settings.kubeletDirectory, checkpointPath: settings.directory + "/runtime/devices.json",
       resolve: settings.rootDirectory.resolve, claims: claims, logger: logger)
     self.devices = devices
-    let name = Value(settings.nodeName)
-    nodeReference = Mutex(["apiVersion": "v1", "kind": "Node", "metadata": ["name": name, "uid": name]])
+    nodeReference = Mutex(NodeView.eventSubject(settings.nodeName))
     servedCertificate = Mutex(settings.tls.certificateChain)
     pathMonitor = runtime.network.map { network in
       let node = ClusterNode(

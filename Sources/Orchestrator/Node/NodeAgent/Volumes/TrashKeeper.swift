@@ -64,8 +64,11 @@ actor TrashKeeper {
   ///
   /// - Returns: whether the trash still holds anything.
   func tend() async throws -> Bool {
-    try await makeRoom()
-    let entries: [VolumeTrash.Entry] = try await entries()
+    var entries: [VolumeTrash.Entry] = try await entries()
+    if try await !surplus(among: entries).isEmpty {
+      try await makeRoom()
+      entries = try await self.entries()
+    }
     sizes = sizes.filter { [kept = Set(entries)] in kept.contains($0.key) }
     for entry in entries where sizes[entry] == nil {
       sizes[entry] = try await Disk.onThread { [trash] in Disk.size(of: trash.path(of: entry)) }
@@ -92,13 +95,10 @@ actor TrashKeeper {
   /// - Returns: how many were erased.
   @discardableResult
   func makeRoom() async throws -> Int {
-    guard try await !surplus().isEmpty else { return 0 }
+    guard try await !surplus(among: entries()).isEmpty else { return 0 }
     // Files that are still being erased may be all that is in the way.
     try? await eraseDiscarded()
-    let surplus: [VolumeTrash.Entry] = try await surplus()
-    let node: Value = [
-      "apiVersion": "v1", "kind": "Node", "metadata": ["name": Value(nodeName), "uid": Value(nodeName)],
-    ]
+    let surplus: [VolumeTrash.Entry] = try await surplus(among: entries())
     for entry in surplus {
       let claim: String = try await Disk.onThread { [trash] in
         let claim: String = trash.claim(of: entry)
@@ -108,16 +108,14 @@ actor TrashKeeper {
       let message: String =
         "Erased the deleted volume \(entry.volume) (claim \(claim)) before its time: the disk or the trash is nearly full"
       log.warning("{details}", metadata: ["msg": "erased a deleted volume early", "details": "\(message)"])
-      events.record(node, .warning, reason: "VolumeErasedEarly", message: message)
+      events.record(NodeView.eventSubject(nodeName), .warning, reason: "VolumeErasedEarly", message: message)
     }
     try await eraseDiscarded()
     return surplus.count
   }
 
-  private func surplus() async throws -> [VolumeTrash.Entry] {
-    let entries: [VolumeTrash.Entry] = try await entries().filter {
-      !(volumes.get(name: $0.volume).map(isWanted) ?? false)
-    }
+  private func surplus(among all: [VolumeTrash.Entry]) async throws -> [VolumeTrash.Entry] {
+    let entries: [VolumeTrash.Entry] = all.filter { !(volumes.get(name: $0.volume).map(isWanted) ?? false) }
     if entries.isEmpty { return [] }
     var missing: Disk.Size = Disk.Size()
     if let policy, let disk = try await Disk.onThread({ [trash] in Disk.capacity(of: trash.directory) }) {
