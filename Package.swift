@@ -69,7 +69,7 @@ let inlinable: [SwiftSetting] = noExclusivityChecks + inRelease("-cross-module-o
 let optimizedInDebug: [SwiftSetting] =
   isDependency ? [] : [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
-// Optimizing takes most of a build's time. Tests and code that seldom runs are not optimized, and code that mostly
+// Optimizing takes most of a build's time. Most tests, and code that seldom runs, are not optimized. Code that mostly
 // waits for the kernel is optimized for size. The second flag saves a process that would check each declaration again.
 let unoptimized: [SwiftSetting] = inRelease("-Onone", "-no-emit-module-separately-wmo")
 let optimizedForSize: [SwiftSetting] = inRelease("-Osize")
@@ -342,7 +342,7 @@ folder("Tests") {
 }
 
 folder("Tests/Cluster") {
-  tests("ClusterPlanTests", data: ["Golden"]).uses("ClusterPlan Primitives TestKit")
+  tests("ClusterPlanTests", data: ["Golden"], computes: true).uses("ClusterPlan Primitives TestKit")
   tests("SupervisorTests")
     .uses("ClusterPlan Primitives Supervisor TestKit KubeAPI Linux Machines NodeAgent PKI X509 RequestHandlers")
   tests("BackupTests").uses("Backup SnapshotStorage TestKit ObjectStorage")
@@ -402,7 +402,7 @@ folder("Tests/Shared") {
   tests("TextFilesTests").uses("TextFiles TestKit")
   tests("DNSTests").uses("Primitives DNS")
   tests("PrimitivesTests").uses("Primitives CProcessor")
-  tests("EtcdWireTests").uses("Primitives EtcdWire EtcdProto SwiftProtobuf")
+  tests("EtcdWireTests", computes: true).uses("Primitives EtcdWire EtcdProto SwiftProtobuf")
   tests("HTTP2Tests", data: ["Integration/Clients"]).uses("Primitives HTTP2 TestKit NIOCore NIOPosix NIOEmbedded")
   tests("EventLoopsTests").uses("EventLoops NIOCore NIOEmbedded NIOPosix")
   tests("HTTPServerTests").uses("HTTPServer NIOCore NIOEmbedded NIOPosix")
@@ -414,7 +414,7 @@ folder("Tests/Store") {
     .uses("EtcdMessages EtcdProto EtcdTransport Persistence Primitives StoreMember TestKit CStateHeap CThreadCache")
     .uses("Logging SwiftProtobuf Replica SnapshotStorage")
   tests("RaftTests", data: ["Golden"]).uses("Primitives Raft TestKit")
-  tests("MVCCTests", data: ["Golden"]).uses("Primitives EtcdWire MVCC TestKit")
+  tests("MVCCTests", data: ["Golden"], computes: true).uses("Primitives EtcdWire MVCC TestKit")
   tests("PersistenceTests", data: ["Golden"]).uses("Primitives Raft Persistence SimulatedStorage TestKit")
   tests("ReplicaTests").uses("Primitives EtcdWire Raft MVCC Persistence Replica SimulatedStorage TestKit")
   tests("ArchiveTests").uses("Primitives EtcdWire Raft MVCC Persistence Replica Archive")
@@ -503,8 +503,13 @@ func cLibrary(_ name: String, link: [LinkerSetting]? = nil) -> Target { .target(
   .executableTarget(name: name, path: folder, swiftSettings: settings + testable, linkerSettings: link)
 }
 
-@MainActor func tests(_ name: String, _ settings: [SwiftSetting] = strict, data: [String] = []) -> Target {
-  .testTarget(name: name, exclude: data, swiftSettings: settings + unoptimized)
+/// - Parameter computes: whether the tests' own loops take longer than optimizing them does.
+@MainActor func tests(
+  _ name: String, _ settings: [SwiftSetting] = strict, data: [String] = [], computes: Bool = false
+) -> Target {
+  // A failed expectation names its line without debugging information. A debugger needs the debug build.
+  let flags: [SwiftSetting] = (computes ? optimizedForSize : unoptimized) + inRelease("-gnone")
+  return .testTarget(name: name, exclude: data, swiftSettings: settings + flags)
 }
 
 extension Target {

@@ -161,7 +161,9 @@ import Testing
     for target in Self.targets {
       let declaration = try Regex("\\b(struct|class|enum|actor|protocol) \(target.name)\\b[^(]*\\{")
       for (name, text) in try target.files() {
-        for line in text.split(separator: "\n") where !line.contains("//") && line.contains(declaration) {
+        // The regular expression is slow, and few lines have the name at all.
+        for line in text.split(separator: "\n")
+        where line.contains(target.name) && !line.contains("//") && line.contains(declaration) {
           Issue.record("\(name) declares a type named like its target: \(line)")
         }
       }
