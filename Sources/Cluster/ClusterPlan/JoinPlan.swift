@@ -26,17 +26,19 @@ public struct JoinPlan: Sendable {
   public private(set) var step: Step
   /// The machine's state after the join. Its store member is filled in once the member has been added.
   private var joined: MachineState
+  /// The name of the machine's store member.
   private let name: String
   private let peerURL: String?
   private let host: String
 
   /// - Parameters:
   ///   - state: the machine's state so far.
-  ///   - name: the name of the machine's node and of its store member.
+  ///   - name: the name of the machine's node.
   ///   - peerURL: the peer URL of the new member; nil if the cluster uses an external store.
   ///   - host: the address of the existing machine through which this one joins.
   public init(_ state: MachineState, name: String, peerURL: String?, host: String) {
-    (self.name, self.peerURL, self.host) = (name, peerURL, IPAddress(host)?.urlHost ?? host)
+    self.name = StorePlan.memberName(ofJoining: name)
+    (self.peerURL, self.host) = (peerURL, IPAddress(host)?.urlHost ?? host)
     joined = state
     joined.isJoining = true
     step = .save(joined)
@@ -56,10 +58,15 @@ public struct JoinPlan: Sendable {
   /// - Throws: where another member has this machine's name or URL. Trying again doesn't help.
   public mutating func received(_ list: MemberList) throws(StartFailure) {
     guard step == .listMembers, let peerURL else { return }
-    if let taken = list.members.first(where: { $0.name == name || $0.peerURL == peerURL && !$0.name.isEmpty }) {
+    // The members on the loopback go before this one comes, so their names are free.
+    let staying: [MemberList.Member] = list.members.filter { !$0.isOnLoopback }
+    if let taken = staying.first(where: { $0.name == name || $0.peerURL == peerURL && !$0.name.isEmpty }) {
+      // The member list doesn't say what the first machine is called.
+      let machine: String = taken.name == StorePlan.founder ? "ITS-NODE-NAME" : taken.name
+      let conflict: String = taken.peerURL == peerURL ? "address" : "--node-name"
       throw StartFailure(
-        "the store has a member \(taken.name) at \(taken.peerURL) already: choose another --node-name, or, if that "
-          + "machine is gone, run 'martlet remove \(taken.name)' on a control-plane machine")
+        "the store has a member \(taken.name) at \(taken.peerURL) already: choose another \(conflict), or, if that "
+          + "machine is gone, run 'martlet remove \(machine)' on a control-plane machine")
     }
     if let spare = list.others.first(where: \.isOnLoopback) {
       step = .change(.remove(spare.id))

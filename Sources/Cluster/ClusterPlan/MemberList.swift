@@ -24,7 +24,7 @@ public struct MemberList: Sendable, Equatable {
       return String(place[..<(place.lastIndex(of: ":") ?? place.endIndex)])
     }
 
-    var peerPort: Int? { peerURL.split(separator: ":").last.flatMap { Int($0) } }
+    public var peerPort: Int? { peerURL.split(separator: ":").last.flatMap { Int($0) } }
     public var isOnLoopback: Bool { IPAddress(host)?.isLoopback ?? false }
 
     /// A member's client port is its peer port minus one. Nil for a member on the loopback, which other machines can't

@@ -19,6 +19,9 @@ public struct StorePlan: Sendable {
     case stopMachine
   }
 
+  /// The name of the first machine's member, whatever that machine is called.
+  static let founder: String = "m1"
+
   private let state: MachineState
   /// The machine's share of the store, even where the state has no entry for it yet.
   private let store: MachineState.Store
@@ -66,19 +69,27 @@ public struct StorePlan: Sendable {
     return .retire(state)
   }
 
+  /// A member has its node's name, unless that is the name of the first machine's member. No node's has an underscore.
+  static func memberName(ofJoining node: String) -> String { node == founder ? founder + "_2" : node }
+
   /// The member that `martlet remove` takes out; nil for a machine without one.
   ///
-  /// A member has its node's name. The first machine's member predates its node, so it is found by address instead.
+  /// The first machine's member predates its node, so it is found by address. A node of its name may be another machine.
   ///
+  /// - Parameters:
+  ///   - name: that of a node or a member, or a member's address.
+  ///   - addresses: those of the Node; nil if there is none of this name.
   /// - Throws: where the name is this machine's own.
   public func member(
-    ofMachine name: String, addresses: [String], in list: MemberList
+    ofMachine name: String, addresses: [String]?, in list: MemberList
   ) throws(StartFailure) -> MemberList.Member? {
-    let named = list.members.first { $0.name == name && !$0.isOnLoopback }
+    let named: MemberList.Member? =
+      list.members.first { $0.name == Self.memberName(ofJoining: name) && !$0.isOnLoopback }
+      ?? list.members.first { $0.name == name && !$0.isOnLoopback && addresses?.contains($0.host) != false }
     guard name != state.firstNode?.name, named == nil || named != list.own else {
       throw StartFailure("\(name) is this machine: run 'martlet leave' here, or this command on another machine")
     }
-    let member = named ?? list.members.first { addresses.contains($0.host) }
+    let member = named ?? list.members.first { (addresses ?? [name]).contains($0.host) }
     return member == list.own ? nil : member
   }
 }

@@ -21,10 +21,10 @@ public enum FounderName {
     return (try? await api.apply(.configMaps, namespace: "kube-system", name: name, map, manager: "martlet-up")) != nil
   }
 
-  static func memberID(of node: String, by api: APIClient) async -> UInt64? {
+  static func read(by api: APIClient) async -> (node: String, member: UInt64)? {
     guard let data = try? await api.get(.configMaps, namespace: "kube-system", name: name)["data"],
-      data["node"].string == node
+      let node = data["node"].string, let member = data["member"].string.flatMap({ UInt64($0, radix: 16) })
     else { return nil }
-    return data["member"].string.flatMap { UInt64($0, radix: 16) }
+    return (node, member)
   }
 }

@@ -1,5 +1,6 @@
 import ClusterPlan
 import Diagnostics
+import HTTP1Client
 import KubeAPI
 import KubeClient
 import Primitives
@@ -67,20 +68,32 @@ public struct MachineRemoval {
       // A control-plane machine may have no node.
     } catch { throw StartFailure("cannot read node \(name)", cause: error) }
     let store = try StoreMembership(endpoints: DataDirectory.storeEndpoints(directory))
-    var member: MemberList.Member?
-    if state.storeURL != nil {
-      let list: MemberList = try await store.list()
-      member = try StorePlan(state, founders: []).member(ofMachine: name, addresses: addresses ?? [name], in: list)
-      if member == nil, addresses == nil, let id = await FounderName.memberID(of: name, by: api) {
-        member = list.members.first { $0.id == id && $0 != list.own }
-      }
-    }
+    let member: MemberList.Member? =
+      state.storeURL == nil ? nil : try await member(of: name, addresses: addresses, in: store.list(), by: api)
     guard member != nil || addresses != nil else { throw StartFailure("the cluster has no machine named \(name)") }
     if let id = member?.id {
       try await store.converge(to: "remove the member") { $0.members.map(\.id).contains(id) ? .remove(id) : nil }
       say("removed the store member of \(name)")
     }
     if addresses != nil { try await deleteNode(name, uid: uid, by: api) }
+  }
+
+  /// - Parameter addresses: those of the machine's Node; nil if it has none.
+  private func member(
+    of name: String, addresses: [String]?, in list: MemberList, by api: APIClient
+  ) async throws -> MemberList.Member? {
+    let found: MemberList.Member? = try StorePlan(state, founders: [])
+      .member(ofMachine: name, addresses: addresses, in: list)
+    guard let founder = await FounderName.read(by: api) else { return found }
+    if founder.node == name { return found ?? list.members.first { $0.id == founder.member && $0 != list.own } }
+    // A machine named like the first machine's member may just have been removed, and the command be repeated.
+    if let found, found.id == founder.member, found.name == name, addresses == nil, let port = found.peerPort,
+      await HTTPProbe.isListening(host: found.host, port: port)
+    {
+      throw StartFailure(
+        "the cluster has no machine named \(name). The store member \(name) is that of \(founder.node), and is running")
+    }
+    return found
   }
 
   /// - Parameter uid: keeps a retry from deleting the Node of a machine that has joined under the same name.

@@ -90,3 +90,22 @@ class Membership(Case):
 
     def test_the_first_machine_leaves(self) -> None:
         self.leave(self.cluster.control_plane[0], self.cluster.control_plane)
+
+
+class NamesOfMembers(Case):
+    """The first machine calls its members m1, m2 and m3, and other machines may have these names."""
+
+    def test_machines_named_like_members_join_and_are_removed(self) -> None:
+        a = self.cluster.found(self.cluster.install("a"))
+        m2, m1 = (self.cluster.join(self.cluster.install(name)) for name in ("m2", "m1"))
+        self.cluster.wait_until_whole()
+        self.cluster.wait_for_verdict(HEALTHY)
+        m1.machine.lose_power()
+        m2.martlet("remove", "m1", "--data-dir", m2.data)
+        self.assertIn("is that of a", m2.martlet("remove", "m1", "--data-dir", m2.data, check=False).errors)
+        self.assertCountEqual([member["name"] for member in m2.store_members()], ["m1", "m2"])
+        m2.machine.lose_power()
+        a.machine.lose_power()
+        a.machine.power_on()
+        a.launch(["martlet", "up"])
+        a.wait_for_verdict(f"The store has no leader, and no answer from m2 at {m2.address}")
