@@ -56,9 +56,7 @@ public struct ClusterRestore {
   // MARK: Checks
 
   public func checkNothingRuns() throws {
-    let members: [String] = try Disk.list(directory + "/store")
-    let locks = [DataDirectory.lockFile] + members.map { "store/\($0)/LOCK" }
-    if try locks.contains(where: { try StagingFolder.isLocked("\(directory)/\($0)") }) { throw isRunning }
+    if try DataDirectory.isRunning(directory) { throw isRunning }
   }
 
   private var isRunning: StartFailure {

@@ -19,8 +19,11 @@ public struct SnapshotSaver: Sendable {
   /// Members of the store, in the order in which they are asked.
   public let endpoints: [String]
   public let machine: String
+  private let isOwnStore: Bool
 
-  public init(dataDirectory: String, endpoints: [String], machine: String) {
+  /// - Parameter isOwnStore: whether the endpoints come from the data directory, and so hold only while it is in use.
+  public init(dataDirectory: String, endpoints: [String], machine: String, isOwnStore: Bool = false) {
+    self.isOwnStore = isOwnStore
     self.dataDirectory = dataDirectory
     self.endpoints = endpoints
     self.machine = machine
@@ -33,6 +36,7 @@ public struct SnapshotSaver: Sendable {
   ///   - path: an absolute path. An existing file is replaced.
   ///   - needsQuorum: if false, a member without a quorum is used when no other one works; its data may be stale.
   public func save(to path: String, needsQuorum: Bool) async throws -> SnapshotArchive.Manifest {
+    if isOwnStore { try DataDirectory.checkStoreRuns(dataDirectory) }
     // A snapshot without its ranges would be restored with the default ones.
     let network: ClusterNetwork? = try MachineState(directory: dataDirectory).network
     let keys = try ClusterKeys(dataDirectory: dataDirectory)

@@ -1,6 +1,7 @@
 import Foundation
 import Linux
 import Primitives
+import SnapshotStorage
 
 /// Where `martlet up` keeps its data, for the commands that work on it.
 public enum DataDirectory {
@@ -43,8 +44,28 @@ public enum DataDirectory {
     return (dataDir.map(NodeFiles.absolute) ?? beside, path)
   }
 
+  /// Whether `martlet up` or a store member runs in the directory.
+  public static func isRunning(_ directory: String) throws -> Bool {
+    let locks: [String] = try [lockFile] + Disk.list(directory + "/store").map { "store/\($0)/LOCK" }
+    return try locks.contains { try StagingFolder.isLocked("\(directory)/\($0)") }
+  }
+
+  /// Refuses a directory whose own store members are stopped, since another cluster may listen on their ports.
+  public static func checkStoreRuns(_ directory: String) throws {
+    guard !Disk.names(in: directory + "/store").isEmpty, (try? isRunning(directory)) == false else { return }
+    throw StartFailure("no cluster is running in \(directory): start it, or give the --data-dir of a running one")
+  }
+
   /// The client URLs of the machine's store.
+  ///
+  /// - Throws: also where that store is stopped.
   public static func storeEndpoints(_ directory: String) throws -> [String] {
+    try checkStoreRuns(directory)
+    return try lastStoreEndpoints(directory)
+  }
+
+  /// The client URLs that the machine's store had at its last start, for a command that only diagnoses.
+  public static func lastStoreEndpoints(_ directory: String) throws -> [String] {
     let path = "\(directory)/\(storeEndpointsFile)"
     guard let text = NodeFiles.text(path) else {
       throw StartFailure("\(directory) is not a control-plane data directory: specify one with --data-dir")

@@ -51,28 +51,36 @@ public final class StoreMembership: Sendable {
     return MemberList(members, answeredBy: answer.header.memberID)
   }
 
-  /// What the answering member reports about itself while it has no leader, such as for whom it waits.
-  private func leaderlessErrors() async throws -> [String] {
+  /// What the answering member reports about itself, such as for whom it waits; nil if it has a leader.
+  private func leaderlessErrors() async throws -> [String]? {
     let status: Etcdserverpb_StatusResponse = try await client.call(
       "Maintenance/Status", Etcdserverpb_StatusRequest(), isSafe: true)
-    return status.leader == 0 ? status.errors.filter { $0 != "etcdserver: no leader" } : []
+    return status.leader == 0 ? status.errors.filter { $0 != "etcdserver: no leader" } : nil
   }
 
-  /// What the members of a machine's store report while they have no leader, each error after its member's name.
-  public static func leaderlessErrors(directory: String) async -> [String] {
+  /// Why a machine's store has no leader; nil unless a member says that it has none.
+  ///
+  /// - Returns: what the members report, each error after its member's name, and the members that don't answer.
+  public static func leaderlessReport(directory: String) async -> (errors: [String], silent: [String])? {
     func connect(_ url: String) throws -> StoreMembership {
       try StoreMembership(endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil, timeout: .seconds(1))
     }
-    for endpoint in (try? DataDirectory.storeEndpoints(directory)) ?? [] {
+    for endpoint in (try? DataDirectory.lastStoreEndpoints(directory)) ?? [] {
       guard let list = try? await connect(endpoint).list() else { continue }
-      let answers: [Task<[String], any Error>] = list.members.map { member in
-        Task { try await connect(member.probeURL).leaderlessErrors().map { "\(member.name): \($0)" } }
+      let answers: [Task<[String]?, any Error>] = list.members.map { member in
+        Task { try await connect(member.probeURL).leaderlessErrors() }
       }
-      var errors: [String] = []
-      for answer in answers { errors += (try? await answer.value) ?? [] }
-      return errors.sorted()
+      var (errors, silent): ([String]?, [String]) = (nil, [])
+      for (member, answer) in zip(list.members, answers) {
+        switch await answer.result {
+        case .success(let own?): errors = (errors ?? []) + own.map { "\(member.name): \($0)" }
+        case .success(nil): break
+        case .failure: silent.append(member.name.isEmpty ? member.host : "\(member.name) at \(member.host)")
+        }
+      }
+      return errors.map { ($0.sorted(), silent.sorted()) }
     }
-    return []
+    return nil
   }
 
   /// Requests a change once. After an error it may have been made or not.

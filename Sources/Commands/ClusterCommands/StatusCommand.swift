@@ -39,8 +39,11 @@ struct StatusCommand: AsyncParsableCommand {
     } catch {
       // After a power cut the API server starts only once the store has a leader.
       var headlines: [String] = [Self.reason(for: error)]
-      if let own = try? cluster.findAdministrator() {
-        headlines += await StoreMembership.leaderlessErrors(directory: own.directory).map { "Store member \($0)" }
+      if let own = try? cluster.findAdministrator(),
+        let store = await StoreMembership.leaderlessReport(directory: own.directory)
+      {
+        let absent: String = store.silent.isEmpty ? "" : ", and no answer from " + store.silent.joined(separator: ", ")
+        headlines += ["The store has no leader" + absent] + store.errors.map { "Store member \($0)" }
       }
       status = ["verdict": "unknown", "headlines": Value(headlines)]
     }

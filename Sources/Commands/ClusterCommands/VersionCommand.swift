@@ -37,7 +37,8 @@ struct VersionCommand: ParsableCommand {
       let (served, newest): (String, String) = (report["version"].string ?? "", report["newestVersion"].string ?? "")
       print("The cluster serves Kubernetes \(served).")
       if !report["obstacles"].isEmpty {
-        print((["Not ready for \(newest):"] + report["obstacles"].strings).joined(separator: "\n  "))
+        let title: String = served == newest ? "Not all machines are known to serve it:" : "Not ready for \(newest):"
+        print(([title] + report["obstacles"].strings).joined(separator: "\n  "))
       } else if served != newest {
         print("All machines can serve \(newest): run 'martlet version raise'.")
       }

@@ -18,7 +18,7 @@ extension Installation {
   func store() async throws -> [Finding] {
     _ = try nodes.get()
     guard Disk.exists(directory + "/store") else { return try await apiServers().storeFindings }
-    let endpoints = try DataDirectory.storeEndpoints(directory)
+    let endpoints = try DataDirectory.lastStoreEndpoints(directory)
     // Use one client per endpoint: a client of all endpoints would wait for a member that hangs.
     let views = await endpoints.concurrentMap { url in
       async let committed = try? members(at: url, isLinearizable: true)
@@ -37,7 +37,7 @@ extension Installation {
       return facts
     }
     var facts: StoreFacts = StoreFacts(members: asked, hasQuorum: views.contains(where: \.hasQuorum))
-    if !facts.hasQuorum { facts.errors = await StoreMembership.leaderlessErrors(directory: directory) }
+    if !facts.hasQuorum { facts.errors = await StoreMembership.leaderlessReport(directory: directory)?.errors ?? [] }
     return facts.findings
   }
 

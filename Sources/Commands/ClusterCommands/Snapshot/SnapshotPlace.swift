@@ -94,7 +94,7 @@ struct SnapshotPlace: ParsableArguments {
         "\(endpoints == nil ? note : "--endpoints"): '\(wrong)' is not a URL such as http://127.0.0.1:2379")
     }
     let name = (machine ?? Machine.hostname).lowercased().replacingOccurrences(of: "/", with: "-")
-    return SnapshotSaver(dataDirectory: dataDirectory, endpoints: urls, machine: name)
+    return SnapshotSaver(dataDirectory: dataDirectory, endpoints: urls, machine: name, isOwnStore: endpoints == nil)
   }
 }
 

@@ -50,6 +50,20 @@ struct MachineFileTests {
     #expect(try martlet.run(["up", "--no-node", "--data-dir", folder.path]).errors.contains("machine.json is empty"))
   }
 
+  @Test("no command takes whatever listens on the ports of a stopped data directory for its store")
+  func stoppedDirectory() throws {
+    let (martlet, folder) = (try #require(Peers.martlet), TestFolder())
+    _ = try martlet.run(Self.makeKeys + [folder.path])
+    try FileManager.default.createDirectory(atPath: folder.path + "/store/m1", withIntermediateDirectories: true)
+    for (name, text) in [("up.lock", ""), ("store/m1/LOCK", ""), ("store-endpoints", "http://127.0.0.1:1\n")] {
+      try Data(text.utf8).write(to: URL(filePath: "\(folder.path)/\(name)"))
+    }
+    for command in [["snapshot", "save"], ["undelete", "namespace", "shop"], ["certificate", "rotate"]] {
+      let errors = try martlet.run(command + ["--data-dir", folder.path]).errors
+      #expect(errors.contains("no cluster is running in \(folder.path)"), "\(command): \(errors)")
+    }
+  }
+
   @Test("a join command that can't work is refused with its cause, and without its secrets")
   func refusedFlags() throws {
     let (martlet, folder) = (try #require(Peers.martlet), TestFolder())
