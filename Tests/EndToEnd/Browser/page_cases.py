@@ -120,6 +120,13 @@ def gives_a_starting_pod_the_time_of_its_probes(_, page):
         assert page.run(script) == tone, probe
 
 
+def takes_a_stopped_machine_for_no_crash(_, page):
+    for reason, tone in [("Error", "bad"), ("ContainerStatusUnknown", "busy")]:
+        run = {"terminated": {"exitCode": 137, "reason": reason}}
+        for status in [{"state": run}, {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": run}]:
+            assert page.run(f"import('/ui/states.js').then((states) => states.containerState({json.dumps(status)}).tone)") == tone, status
+
+
 def edits_yaml_after_a_dry_run(cluster, page):
     page.go("#/object/apps/Deployment/shop/web/yaml")
     page.click("Edit")
@@ -345,6 +352,7 @@ CASES = [
     reads_logs_and_uses_a_terminal,
     draws_what_full_screen_programs_send,
     gives_a_starting_pod_the_time_of_its_probes,
+    takes_a_stopped_machine_for_no_crash,
     edits_yaml_after_a_dry_run,
     rolls_back,
     finds_a_pod_by_keyboard_and_explains_it,

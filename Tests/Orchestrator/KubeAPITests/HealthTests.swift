@@ -76,6 +76,22 @@ import Testing
     #expect(try verdict(crashed(times: 2, reason: "Unknown"), after: 60) == "healthy")
   }
 
+  @Test(arguments: [
+    "state: {terminated: RUN}", "state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: RUN}",
+  ])
+  func aContainerThatStoppedWithItsMachineGetsTheTimeOfAStart(status: String) throws {
+    func stopped(_ reason: String) throws -> [Value] {
+      let container = status.replacing("RUN", with: "{exitCode: 137, reason: \(reason)}")
+      return try deployment(ready: 0, pod: "{phase: Running, containerStatuses: [{name: a, \(container)}]}")
+    }
+    let lost = try stopped("ContainerStatusUnknown")
+    #expect(verdict(lost) == "starting web" && verdict(lost, after: 121) == "failing web")
+    #expect(try verdict(stopped("Error")) == "failing web")
+    var pod = lost[2]
+    pod["spec"]["nodeName"] = "one"
+    #expect(PodCause(PodView(pod), events: []).text == "Container a ended unseen, as when its machine stops.")
+  }
+
   @Test func aSlowStartThatTheUserAllowedRaisesNoAlarm() throws {
     let running = "[{name: a, state: {running: {startedAt: \(Self.time(0))}}}]"
     let probe = "{name: a, startupProbe: {periodSeconds: 10, failureThreshold: 60}}"
@@ -106,7 +122,8 @@ import Testing
     verdict.add(faults: faults.compactMap(\.self))
     #expect(
       verdict.value["headlines"].strings == [
-        "No scheduler is working", "1 node does not answer", "The pod network is cut", "The deletion of the namespace shop is stuck",
+        "No scheduler is working", "1 node does not answer", "The pod network is cut",
+        "The deletion of the namespace shop is stuck",
       ])
   }
 

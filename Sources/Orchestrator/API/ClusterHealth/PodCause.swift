@@ -83,6 +83,7 @@ public struct PodCause: Sendable {
     let (code, since): (Int64, Timestamp?) = (run["exitCode"].integer ?? 0, run["startedAt"].timestamp)
     if run["reason"] == "OOMKilled" { return "ran out of memory." }
     if run["reason"] == "StartError" { return "could not start: \(run["message"].string ?? "")" }
+    if PodHealth.isLost(run) { return "ended unseen, as when its machine stops." }
     // Nodes ration repeated events, so the event of an earlier run has to stand for a run that ended by a signal.
     let isSignal: Bool = (129..<160).contains(code)
     for (probe, title) in [("liveness", "Liveness"), ("startup", "Startup")]

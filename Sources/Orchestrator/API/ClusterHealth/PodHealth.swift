@@ -32,8 +32,9 @@ public struct PodHealth: Sendable {
       isUnschedulable
       || pod.statuses.contains { container in
         let state: Value = container["state"]
-        return !Self.startReasons.contains(state["waiting"]["reason"].string ?? "")
-          || (state["terminated"]["exitCode"].integer ?? 0) != 0
+        let reason: String = state["waiting"]["reason"].string ?? ""
+        if Self.isLost((reason == "CrashLoopBackOff" ? container["lastState"] : state)["terminated"]) { return false }
+        return !Self.startReasons.contains(reason) || (state["terminated"]["exitCode"].integer ?? 0) != 0
       }
     if pod.isFinished {
       reported = pod.phase == .succeeded ? .finished : .failing
@@ -53,11 +54,14 @@ public struct PodHealth: Sendable {
     }
   }
 
-  /// The end of a container's last run, if that was a short one and not its first. Nodes report a reboot as `Unknown`.
+  /// Whether a container's run has ended unseen, as by a reboot. Its exit code is then made up.
+  static func isLost(_ run: Value) -> Bool { run["reason"].string?.hasSuffix("Unknown") == true }
+
+  /// The end of a container's last run, if that was a short one and not its first.
   private static func lastCrash(_ status: Value) -> Timestamp? {
     let run: Value = status["lastState"]["terminated"]
     guard status["restartCount"].integer ?? 0 >= 2, status["state"].has("running"),
-      run["reason"].string?.hasSuffix("Unknown") != true, let start = run["startedAt"].timestamp,
+      !isLost(run), let start = run["startedAt"].timestamp,
       let end = run["finishedAt"].timestamp, end.since(start) < crashMemory
     else { return nil }
     return end

@@ -23,7 +23,11 @@ const WAITING = new Map([
   ['RunContainerError', 'Cannot start'],
 ]);
 
+/** Whether a container's run has ended unseen, as by a reboot. Its exit code is then made up. */
+const isLost = (reason) => reason?.endsWith('Unknown');
+
 function ending({ reason, exitCode, message }) {
+  if (isLost(reason)) return 'ended unseen, as when its machine stops';
   if (reason === 'OOMKilled') return 'ran out of memory';
   if (reason === 'StartError') return `could not start: ${message}`;
   return exitCode > 128 && exitCode < 160 ? `was killed by signal ${exitCode - 128}` : `exited with code ${exitCode}`;
@@ -37,6 +41,8 @@ export function containerState(status) {
     if (status.ready) return state('good', 'Running', past);
     return state('busy', 'Not ready', past || 'It runs, but is not ready.');
   }
+  const ended = waiting?.reason === 'CrashLoopBackOff' ? last : terminated;
+  if (isLost(ended?.reason)) return state('busy', 'Stopped', `It ${ending(ended)}.`);
   if (terminated) {
     return terminated.exitCode ? state('bad', 'Failed', `It ${ending(terminated)}.`) : state('done', 'Finished');
   }
