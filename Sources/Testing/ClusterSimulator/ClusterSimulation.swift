@@ -143,7 +143,8 @@ package final class ClusterSimulation {
     let (faults, state) = (Faults(in: cluster, until: end), cluster.state)
     let sparesControlPlane: Bool = !Faults.Kind.allCases.contains { options.only.contains("\($0)") } && oneIn(3)
     let kinds: [String] = sparesControlPlane ? Faults.nodeKinds.map { "\($0)" } : options.only
-    swarm(of: kinds, every: .seconds(pick(4, 8, 16)) * options.sparseness, until: end, faults.inject)
+    let pause: Duration = .seconds(pick(4, 8, 16)) * options.sparseness
+    swarm(of: kinds, otherwise: Faults.Kind.usual, every: pause, until: end, faults.inject)
     if !sparesControlPlane, oneIn(2) {
       let lasting: () -> Void = pick(
         faults.hangOneServer, faults.hangOneServer, faults.starveOneServer, faults.slowDownStore)

@@ -76,6 +76,10 @@ package final class Exchange: @unchecked Sendable {
     guard let server = network.servers[toServer.receiver.name], server.process.isAlive else {
       return reply(.failure(.cannotConnect))
     }
+    if request.target.value(of: "watch") != nil, network.expiredWatches.remove([client.name, topic]) != nil {
+      let refusal: String = #"{"apiVersion":"v1","kind":"Status","status":"Failure","reason":"Expired","code":410}"#
+      return reply(.head(status: 410, ["Content-Type": "application/json"], body: Array(refusal.utf8)))
+    }
     network.exchanges[number] = self
     world.act(as: server.process) {
       let task = Task.detached { await Self.$current.withValue(self) { await self.serve(server.handle) } }
@@ -99,13 +103,18 @@ package final class Exchange: @unchecked Sendable {
 
   private func reply(_ part: Part) {
     isOver = true
-    let part: Part = network.losesMessage() ? .failure(.connectionLost) : part
-    let topic: String = isForInformer ? request.target.segments.last ?? "" : ""
+    var part: Part = network.losesMessage() ? .failure(.connectionLost) : part
+    if case .piece = part, network.losesEvents(of: topic, for: client) {
+      network.expiredWatches.insert([client.name, topic])
+      part = .failure(.connectionLost)
+    }
     toClient.send(notBefore: network.endOfLag(of: topic, for: client)) { [mailbox] in mailbox.put(part) }
   }
 
-  private var isForInformer: Bool {
-    request.method == "GET" && !request.target.segments.dropLast().contains("namespaces")
+  /// The resource that an informer lists or watches; empty for other requests.
+  private var topic: String {
+    let segments: [String] = request.target.segments
+    return request.method == "GET" && !segments.dropLast().contains("namespaces") ? segments.last ?? "" : ""
   }
 
   private func cancelHandler() {

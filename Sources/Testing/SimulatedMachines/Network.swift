@@ -13,7 +13,9 @@ package final class Network: @unchecked Sendable {
   package var lostAnswerOneIn: UInt64 = 0
   /// Until when nothing passes, by sender and receiver.
   private var cuts: [ObjectIdentifier: [ObjectIdentifier: Duration]] = [:]
-  private var lags: [(client: String, topic: String, end: Duration)] = []
+  private var lags: [(client: String, topic: String, end: Duration, losesEvents: Bool)] = []
+  /// The programs and resources whose next watch is too old.
+  var expiredWatches: Set<[String]> = []
   /// By machine name. The process may be dead.
   private(set) var servers: [String: (process: SimulatedProcess, handle: HTTPListener.Handler)] = [:]
   /// The exchanges that servers are handling, by number.
@@ -40,8 +42,14 @@ package final class Network: @unchecked Sendable {
   }
 
   /// Holds back the lists and watches of one resource for a program, so that one of its caches lags.
-  package func delay(_ topic: String, for client: String, until end: Duration) {
-    lags = lags.filter { $0.end > world.uptime } + [(client, topic, end)]
+  ///
+  /// - Parameter losesEvents: whether a watch that is held back falls out of the server's history, and never catches up.
+  package func delay(_ topic: String, for client: String, until end: Duration, losesEvents: Bool = false) {
+    lags = lags.filter { $0.end > world.uptime } + [(client, topic, end, losesEvents)]
+  }
+
+  func losesEvents(of topic: String, for client: SimulatedProcess) -> Bool {
+    lags.contains { $0.losesEvents && $0.topic == topic && $0.client == client.name && $0.end > world.uptime }
   }
 
   func endOfCut(from sender: SimulatedMachine, to receiver: SimulatedMachine) -> Duration {

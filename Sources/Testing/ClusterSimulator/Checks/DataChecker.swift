@@ -35,7 +35,10 @@ final class DataChecker {
       story.check(
         volume.spec["storageClassName"] == object.spec["storageClassName"], .dataStays, object,
         "is bound to a volume of another class")
-      story.check(!object.spec.has("dataSource"), .dataStays, object, "got an empty volume for its dataSource")
+      // As in Kubernetes, a volume that an operator has reserved for the claim's name binds in spite of a `dataSource`.
+      let isByOperator: Bool = state.history(of: volume.uid)[0].request?.client.program == "user"
+      story.check(
+        isByOperator || !object.spec.has("dataSource"), .dataStays, object, "got an empty volume for its dataSource")
     }
     guard write.isRemoval, let deletion = state.deletion(of: object.uid) else { return }
     for pod in state.pods

@@ -14,7 +14,7 @@ func pick<Choice>(_ first: Choice, _ others: Choice...) -> Choice { pick(from: [
 ///   - names: if any of them is a case, the other cases are left out.
 ///   - usual: the cases to draw from if no name is a case.
 func swarm<Kind: CaseIterable>(
-  of names: [String], otherwise usual: [Kind] = Array(Kind.allCases), every interval: Duration, until end: Duration,
+  of names: [String], otherwise usual: [Kind], every interval: Duration, until end: Duration,
   _ action: @escaping (Kind) -> Void
 ) {
   let named: [Kind] = Kind.allCases.filter { names.contains("\($0)") }

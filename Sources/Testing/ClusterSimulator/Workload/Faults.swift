@@ -7,7 +7,10 @@ final class Faults {
     case crash, crashAtWrite, pause, pauseAtWrite, lostMessages, lateMessages, lostAnswers, lateWrites
     case laggingCache, lagAtWrite, laggingServer, expiredWatches, partition, isolatedNode, nodesCutOff
     case clockJump, powerLoss, blackout, containerCrash, otherMounts, failingUnstage
-    case sickNode, memoryPressure, hungContainer, lostZone
+    case sickNode, memoryPressure, hungContainer, lostZone, lostEvents
+
+    /// The faults of a run that names none. `lostEvents` only makes one outcome of `expiredWatches` likely.
+    static let usual: [Kind] = allCases.filter { $0 != .lostEvents }
   }
 
   /// These leave the control plane's caches fresh, so that its decisions can be judged exactly.
@@ -46,8 +49,10 @@ final class Faults {
 
   private func inject(_ kind: Kind, into victim: Component, topic: String? = nil) {
     // A fault that stops nothing needs time to matter.
-    let isSubtle: Bool = [.laggingCache, .lostAnswers, .lateWrites, .isolatedNode, .otherMounts, .failingUnstage]
-      .contains(kind)
+    let isSubtle: Bool = [
+      .laggingCache, .lostEvents, .lostAnswers, .lateWrites, .isolatedNode, .otherMounts, .failingUnstage,
+    ]
+    .contains(kind)
     let until: Duration = min(end, world.uptime + world.duration(.seconds(isSubtle ? 12 : 1) ... .seconds(200)))
     func note(_ text: String) { cluster.story.note(fault: "\(text), until \(until.clockText)") }
     func set(_ rate: ReferenceWritableKeyPath<Network, UInt64>, to oneIn: UInt64, _ text: String) {
@@ -81,13 +86,14 @@ final class Faults {
     case .lateMessages: set(\.lateOneIn, to: pick(15, 50, 200), "messages is late")
     case .lostAnswers: set(\.lostAnswerOneIn, to: pick(3, 10), "writes gets no answer from the store")
     case .lateWrites: set(\.lateWriteOneIn, to: pick(4, 12, 100), "writes is late")
-    case .laggingCache:
+    case .laggingCache, .lostEvents:
+      let losesEvents: Bool = kind == .lostEvents
       // A kind that this run uses.
       guard let kind = topic ?? pick(from: Set(cluster.story.writes.suffix(60).map(\.kind)).sorted()) else { return }
       let (plural, program) = (Self.plurals[kind] ?? kind.lowercased() + "s", pick(.controllers, victim.program))
-      note("no \(program) process hears of \(plural)")
+      note("no \(program) process hears of \(plural)" + (losesEvents ? ", nor catches up" : ""))
       for part in cluster.components where part.program == program {
-        network.delay(plural, for: part.process.name, until: until)
+        network.delay(plural, for: part.process.name, until: until, losesEvents: losesEvents)
       }
     case .laggingServer, .expiredWatches:
       note("the cache of \(control.name)/apiserver lags" + (kind == .expiredWatches ? " behind a compaction" : ""))
