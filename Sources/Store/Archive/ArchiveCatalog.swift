@@ -121,6 +121,15 @@ public struct ArchiveCatalog: Sendable {
     return Position(certain: start.last, limit: end.last)
   }
 
+  /// Where a revision may lie although no name says so; only a replay can tell. A span's last files lack their
+  /// revision if their writer had applied further entries.
+  func uncertainPosition(ofRevision revision: Int64) -> Position? {
+    guard let span = spans.last(where: { $0.snapshot.revision <= revision }),
+      let known = span.files.last(where: { $0.revision != 0 }), known.revision < revision, known.last < span.last
+    else { return nil }
+    return Position(certain: known.last, limit: span.last)
+  }
+
   public func covers(_ target: ArchiveTarget) -> Bool { !positions(of: target).isEmpty }
 
   /// Whether a target lies before all that can be restored.

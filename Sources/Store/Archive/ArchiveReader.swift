@@ -59,10 +59,14 @@ public struct ArchiveReader {
           + "\(revisions.joined(separator: " and ")). Give a revision instead of the time")
     }
     if let position = positions.first, let state = try state(at: position, target) { return state }
-    // A damaged file isn't needed for a time until which the files before it are complete.
-    guard case .time = target, let position = catalog.positions(of: target).first,
-      let state = try state(at: position, target)
-    else { throw refusal(of: target) }
+    let fallback: ArchiveCatalog.Position? =
+      switch target {
+      case .latest: nil
+      // A damaged file isn't needed for a time until which the files before it are complete.
+      case .time: catalog.positions(of: target).first
+      case .revision(let revision): catalog.uncertainPosition(ofRevision: revision)
+      }
+    guard let fallback, let state = try state(at: fallback, target) else { throw refusal(of: target) }
     return state
   }
 

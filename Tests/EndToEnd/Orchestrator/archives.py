@@ -215,6 +215,31 @@ class Cases:
         assert span["lastRevision"] <= first and "second" not in restored_keys(f"--to-time={span['to']}", place)
         assert not Path("never").exists()
 
+    def test_a_revision_is_found_in_a_last_file_whose_name_has_none(self):
+        member, place = BackupMember("burst", "--etcd-archive"), "--dir=burst/snapshots"
+        wait_until_archived(put(member, "first"), place)
+
+        def files():
+            return sorted(Path("burst").glob("snapshots/archive/*/0*"))
+
+        earlier = files()
+
+        # A file that is full ends before the state that its writer has.
+        def find_full_file():
+            put(member, "large", "x" * 1_000_000)
+            return next((each for each in files() if each not in earlier and re.match(r"\d+-\d+-0-.*\.changes", each.name)), None)
+
+        full = wait_for("a file without a revision", find_full_file)
+        kill_process(member.process)
+        for later in files():
+            if later.name[:20] > full.name[:20]:
+                later.unlink()
+        (span,) = spans(place)
+        last = restored_keys("--to-latest", place)["large"]
+        assert last > span["lastRevision"]
+        assert restored_keys(f"--to-revision={last}", place)["large"] == last
+        snapshot("restore", "--data-dir=never", place, f"--to-revision={last + 1}", fails="the archive ends earlier")
+
     def test_a_restored_store_and_a_copied_directory_begin_histories_of_their_own(self):
         flags, place = ("--etcd-archive", "--etcd-snapshot-dir=shared"), "--dir=shared"
         member = BackupMember("parent", *flags)

@@ -58,6 +58,19 @@ extension ArchiveFile {
     for (time, places) in expected { #expect(positions(files, .time(time)) == places, "\(time)") }
   }
 
+  @Test func aRevisionIsAlsoSoughtInTheLastFilesThatNameNone() {
+    var (beforeGap, last) = (ArchiveFile.changes(8, 12, at: 120), ArchiveFile.changes(25, 30, at: 300))
+    (beforeGap.revision, last.revision) = (0, 0)
+    let whole: [ArchiveFile] = [.snapshot(5, at: 50), .changes(5, 8, at: 80)]
+    func sought(_ revision: Int64, in files: [ArchiveFile]) -> ClosedRange<UInt64>? {
+      ArchiveCatalog(history: 1, files: files).uncertainPosition(ofRevision: revision)
+        .map { $0.certain.rawValue...$0.limit.rawValue }
+    }
+    let files = whole + [beforeGap, .snapshot(25, at: 250), last]
+    #expect([4, 8, 9, 25, 26].map { sought($0, in: files) } == [nil, nil, 8...12, nil, 25...30])
+    #expect(sought(9, in: whole) == nil)
+  }
+
   @Test func aTimeThatTheClockShowedTwiceHasTwoPositions() {
     let files: [ArchiveFile] = [
       .snapshot(1, at: 100), .changes(1, 2, at: 200), .changes(2, 3, at: 300), .changes(3, 4, at: 210),
