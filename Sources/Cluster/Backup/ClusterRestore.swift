@@ -49,7 +49,9 @@ public struct ClusterRestore {
     }
     // The store is moved into place last, so that it is never paired with another cluster's keys.
     let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
-    let outdated = try ["api-servers", BackupStatus.fileName] + (keys.map(foreignCredentials) ?? [])
+    var outdated: [String] = ["api-servers", BackupStatus.fileName]
+    // The nodes' kubeconfigs go with their certificates, without which a purge would leave them.
+    if let keys { outdated += try foreignCredentials(beside: keys) + OwnFiles.nodeKubeconfigs(in: directory) }
     return (revision, try swap(in: new, from: staging.path, outdated: outdated))
   }
 

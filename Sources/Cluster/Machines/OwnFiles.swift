@@ -94,11 +94,16 @@ public struct OwnFiles {
     return try Disk.list(directory)
   }
 
-  /// The store, the keys and the kubeconfigs. A node's kubeconfig has its certificate in `pki`.
+  /// The names of the nodes' kubeconfigs. Only their certificates in `pki` tell them from the user's files.
+  public static func nodeKubeconfigs(in directory: String) throws -> [String] {
+    let nodes: [String] = try Disk.list(directory + "/pki").filter { $0.hasPrefix("node-") && $0.hasSuffix(".crt") }
+    return nodes.map { "\($0.dropLast(".crt".count)).kubeconfig" }
+  }
+
+  /// The store, the keys and the kubeconfigs.
   private func clusterFiles() throws -> [String] {
-    let nodes = try Disk.list(directory + "/pki").filter { $0.hasPrefix("node-") && $0.hasSuffix(".crt") }
-    let kubeconfigs = nodes.map { "\($0.dropLast(".crt".count)).kubeconfig" }
-    return (kubeconfigs + Self.clusterNames.sorted()).filter { Disk.mayExist("\(directory)/\($0)") }
+    try (Self.nodeKubeconfigs(in: directory) + Self.clusterNames.sorted())
+      .filter { Disk.mayExist("\(directory)/\($0)") }
   }
 
   private func remove(_ names: [String]) throws {

@@ -113,12 +113,17 @@ struct BackupTests {
 
     try world.write("used/store/m7/old", "old store")
     try world.write("used/pki/ca.key", "old key")
+    for name in ["pki/node-a.crt", "node-a.kubeconfig", "node-mine.kubeconfig"] {
+      try world.write("used/" + name, name)
+    }
     try world.write("used/machine.json", #"{"nodes":["a"],"store":{"member":"m7"}}"#)
     let flags = ["--data-dir", world.path("used"), "--store-ports", "38201"]
     let said = try world.succeeds(["snapshot", "restore", world.path("good")] + flags)
     let aside = "used/" + String(try #require(said.firstMatch(of: /before-restore-\d+/)).0)
     #expect(try world.read("\(aside)/store/m7/old") == "old store")
     #expect(try world.read("\(aside)/pki/ca.key") == "old key")
+    #expect(try world.read("\(aside)/node-a.kubeconfig") == "node-a.kubeconfig")
+    #expect(try world.read("used/node-mine.kubeconfig") == "node-mine.kubeconfig")
     #expect(try world.read("\(aside)/machine.json").contains("m7"))
     #expect(try world.read("used/machine.json").filter { !$0.isWhitespace } == #"{"nodes":["a"]}"#)
     // The data directory now has the keys, so a restore from a bare snapshot works.
