@@ -17,6 +17,7 @@ struct RemoveCommand: AsyncParsableCommand {
 
   func run() async throws {
     let (directory, path) = try cluster.findAdministrator()
+    try DataDirectory.checkStoreRuns(directory)
     try await MachineRemoval(directory: directory).remove(name, by: TokenCommand.connect(path).0)
   }
 }

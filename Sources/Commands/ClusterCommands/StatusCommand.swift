@@ -37,14 +37,8 @@ struct StatusCommand: AsyncParsableCommand {
       let client: APIClient = try APIClient(found, userAgent: "martlet-status")
       status = try await client.get(URLPath("ui", "data", "status").target([("namespace", namespace ?? "")]))
     } catch {
-      // After a power cut the API server starts only once the store has a leader.
       var headlines: [String] = [Self.reason(for: error)]
-      if let own = try? cluster.findAdministrator(),
-        let store = await StoreMembership.leaderlessReport(directory: own.directory)
-      {
-        let absent: String = store.silent.isEmpty ? "" : ", and no answer from " + store.silent.joined(separator: ", ")
-        headlines += ["The store has no leader" + absent] + store.errors.map { "Store member \($0)" }
-      }
+      if let own = try? cluster.findAdministrator() { headlines += await Self.headlines(ofStoreIn: own.directory) }
       status = ["verdict": "unknown", "headlines": Value(headlines)]
     }
     if output == .json {
@@ -53,6 +47,16 @@ struct StatusCommand: AsyncParsableCommand {
       for line in Self.lines(of: status, now: .wallClock()) { print(LogLines.escaped(line)) }
     }
     guard status["verdict"] == "healthy" || status["verdict"] == "starting" else { throw ExitCode.failure }
+  }
+
+  /// The API server starts only once the store has a leader, as after a power cut.
+  private static func headlines(ofStoreIn directory: String) async -> [String] {
+    guard (try? DataDirectory.checkStoreRuns(directory)) != nil else {
+      return ["No cluster is running in \(directory)"]
+    }
+    guard let store = await StoreMembership.leaderlessReport(directory: directory) else { return [] }
+    let absent: String = store.silent.isEmpty ? "" : ", and no answer from " + store.silent.joined(separator: ", ")
+    return ["The store has no leader" + absent] + store.errors.map { "Store member \($0)" }
   }
 
   private static func reason(for error: any Error) -> String {

@@ -7,7 +7,7 @@ import Primitives
 /// token until the machine has joined, and any user can ask systemd for a unit's contents.
 public struct ServiceSettings: Codable, Equatable, Sendable {
   static let folder = "/etc/martlet"
-  static let path = folder + "/service.json"
+  public static let path: String = folder + "/service.json"
   /// The environment variables that are saved: the proxy settings and the choice of S3 credentials, but not the
   /// credentials themselves.
   private static let keptVariables: Set<String> = [

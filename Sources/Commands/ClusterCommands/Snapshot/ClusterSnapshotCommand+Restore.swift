@@ -194,9 +194,10 @@ extension ClusterSnapshotCommand {
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
       let service: String = directory == SystemService.dataDirectory ? " --service" : ""
       let portFlag: String = restore.storePorts == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
+      let saved: String = service.isEmpty || !Disk.exists(ServiceSettings.path) ? "" : " (see \(ServiceSettings.path))"
       print(
         """
-        Start the cluster with its previous flags, then rejoin the other machines:
+        Start the cluster with its previous flags\(saved), then rejoin the other machines:
 
           martlet up\(service) --data-dir \(directory)\(portFlag)
         """)

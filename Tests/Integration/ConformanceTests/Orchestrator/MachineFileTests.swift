@@ -55,12 +55,19 @@ struct MachineFileTests {
     let (martlet, folder) = (try #require(Peers.martlet), TestFolder())
     _ = try martlet.run(Self.makeKeys + [folder.path])
     try FileManager.default.createDirectory(atPath: folder.path + "/store/m1", withIntermediateDirectories: true)
-    for (name, text) in [("up.lock", ""), ("store/m1/LOCK", ""), ("store-endpoints", "http://127.0.0.1:1\n")] {
+    let kubeconfig = """
+      {current-context: a, contexts: [{name: a, context: {cluster: a, user: a}}], users: [{name: a, user: {token: a}}],
+       clusters: [{name: a, cluster: {server: "https://127.0.0.1:1"}}]}
+      """
+    let files = ["up.lock": "", "store/m1/LOCK": "", "store-endpoints": "http://127.0.0.1:1", "kubeconfig": kubeconfig]
+    for (name, text) in files {
       try Data(text.utf8).write(to: URL(filePath: "\(folder.path)/\(name)"))
     }
-    for command in [["snapshot", "save"], ["undelete", "namespace", "shop"], ["certificate", "rotate"]] {
-      let errors = try martlet.run(command + ["--data-dir", folder.path]).errors
-      #expect(errors.contains("no cluster is running in \(folder.path)"), "\(command): \(errors)")
+    for command in ["snapshot save", "undelete namespace shop", "certificate rotate", "remove b", "status"] {
+      let said = try martlet.run(command.components(separatedBy: " ") + ["--data-dir", folder.path])
+      #expect(
+        (said.errors + said.output).localizedCaseInsensitiveContains("no cluster is running in \(folder.path)"),
+        "\(command): \(said)")
     }
   }
 
