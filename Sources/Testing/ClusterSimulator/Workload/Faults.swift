@@ -21,7 +21,11 @@ final class Faults {
   /// How long after the other faults a node may still be sick.
   private static let sickness: Duration = .seconds(300)
 
-  private static let plurals: [String: String] = ["Endpoints": "endpoints", "IPAddress": "ipaddresses"]
+  private static func plural(of kind: String) -> String {
+    let name: String = kind.lowercased()
+    if name.hasSuffix("y") { return name.dropLast() + "ies" }
+    return name.hasSuffix("ss") ? name + "es" : name.hasSuffix("s") ? name : name + "s"
+  }
 
   private let cluster: Cluster
   private let end: Duration
@@ -90,7 +94,7 @@ final class Faults {
       let losesEvents: Bool = kind == .lostEvents
       // A kind that this run uses.
       guard let kind = topic ?? pick(from: Set(cluster.story.writes.suffix(60).map(\.kind)).sorted()) else { return }
-      let (plural, program) = (Self.plurals[kind] ?? kind.lowercased() + "s", pick(.controllers, victim.program))
+      let (plural, program) = (Self.plural(of: kind), pick(.controllers, victim.program))
       note("no \(program) process hears of \(plural)" + (losesEvents ? ", nor catches up" : ""))
       for part in cluster.components where part.program == program {
         network.delay(plural, for: part.process.name, until: until, losesEvents: losesEvents)
