@@ -11,6 +11,7 @@ import sys
 import tempfile
 import threading
 import traceback
+import types
 from pathlib import Path
 
 from buckets_servers import ACCESS_KEY, PORTS, SECRET_KEY, Gateway, Seaweed, error, request, wait_for
@@ -299,10 +300,9 @@ class Cases:
         assert self.weed.get("twice/twice.db") == Path("large.db").read_bytes()
 
     def test_a_server_that_is_down(self):
-        gateway = self.gateway(None)
-        gateway.shutdown()
-        gateway.server_close()
-        self.small.save("down.db", *bucket(gateway, ""), ENCRYPTED, fails="connection refused")
+        # Another case's gateway could get an ephemeral port that was closed.
+        absent = types.SimpleNamespace(port=next(PORTS))
+        self.small.save("down.db", *bucket(absent, ""), ENCRYPTED, fails="connection refused")
         snapshot("status", "down.db")
 
     def test_a_server_that_is_slow(self):

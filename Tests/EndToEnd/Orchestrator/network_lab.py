@@ -647,6 +647,8 @@ def check_vxlan():
         node.ip("; ".join([
             f"link add vx type vxlan id 1 remote {other.address} dstport 8472; link set vx up",
             assign(f"10.244.{node.number}.1/32", "vx"),
+            # Some kernels refuse an IPv6 next hop that another link's route covers.
+            *(f"route delete {block}" for block in each(f"10.244.{other.number}.0/24")),
             route(f"10.244.{other.number}.0/24", f"10.244.{other.number}.1", "dev vx onlink")]))
     n1.nft(
         "add table inet lab; add chain inet lab in { type filter hook prerouting priority -150; }; "

@@ -163,7 +163,8 @@ extension StoreConformance {
 
     /// A removed member runs for one more election timeout, and takes writes that no leader will answer.
     @Test func aRemovedMemberEndsTheCallsThatItCannotAnswer() throws {
-      let cluster = try StoreCluster(members: 3, flags: ["--election-timeout", "4000", "--strict-reconfig-check=false"])
+      let cluster = try StoreCluster(
+        members: 3, flags: ["--election-timeout", "4000", "--strict-reconfig-check=false"])
       let leader = try cluster.leader()
       let removed = cluster.members[(leader + 1) % 3]
       let etcdctl = try #require(Peers.etcdctl)
