@@ -160,7 +160,7 @@ def run(pool: Pool, program: list[str], tests: list[Test], background: list[Test
     except (OSError, ValueError):
         durations = {}
     width = workers or len(os.sched_getaffinity(0))
-    extra = 0 if workers else width
+    extra = 0 if workers else 2 * width
     unit = swift_jobs([test for test in tests if not test.is_integration], program)
     integration = [test for test in tests if test.is_integration]
     pool.run(script_jobs(background, True), 1)
