@@ -132,11 +132,12 @@ class Pool:
                 since, spare = time.monotonic(), spare_seconds()
             for job in list(waiting):
                 if may_start(job, self.running, width, extra if has_spare_time else 0):
+                    # Only an extra job restarts the measurement, or a row of short jobs would keep it from ending.
+                    if not may_start(job, self.running, width):
+                        has_spare_time, since, spare = False, time.monotonic(), spare_seconds()
                     waiting.remove(job)
                     self.running.append(job)
                     job.start()
-                    # The next measurement must include this job's load.
-                    has_spare_time, since, spare = False, time.monotonic(), spare_seconds()
             self.collect()
 
     def drain(self) -> None:
