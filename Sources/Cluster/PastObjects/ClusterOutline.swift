@@ -40,6 +40,8 @@ public struct ClusterOutline: Sendable {
 
   public private(set) var keyCount: Int = 0
 
+  public var hasVolumes: Bool { !volumes.isEmpty }
+
   init() {}
 
   /// O(objects).

@@ -15,10 +15,29 @@ import StoreMember
 public struct ClusterArchive: Sendable {
   public let source: ArchiveSource
   /// See `ArchiveSource.lineage`.
-  let lineage: [ArchiveCatalog]
+  private(set) var lineage: [ArchiveCatalog]
 
   public init(_ catalog: ArchiveCatalog, of source: ArchiveSource, scratch: Scratch) async throws {
     (self.source, lineage) = (source, try await source.lineage(of: catalog, scratch: scratch))
+  }
+
+  /// The histories of both, in the order in which they ended.
+  public func joined(with other: ClusterArchive) -> ClusterArchive {
+    let histories: Set<UInt64> = Set((lineage + other.lineage).map(\.history))
+    var joined: ClusterArchive = other
+    joined.lineage = other.source.catalogs.filter { histories.contains($0.history) }
+    return joined
+  }
+
+  /// Without what precedes the last snapshot at or before a revision.
+  func from(revision: Int64) -> ClusterArchive {
+    var rest: ClusterArchive = self
+    for (index, catalog) in lineage.enumerated() {
+      guard let start = catalog.files.last(where: { $0.kind == .snapshot && $0.revision <= revision }) else { continue }
+      let files: [ArchiveFile] = catalog.files.filter { $0.kind == .attachments || $0.last >= start.last }
+      rest.lineage = [ArchiveCatalog(history: catalog.history, files: files)] + lineage[(index + 1)...]
+    }
+    return rest
   }
 }
 
@@ -36,6 +55,17 @@ public struct ClusterPast: Sendable {
     let isExact: Bool
   }
 
+  /// What lies between the changes.
+  enum Mark: Sendable {
+    /// A whole state follows, as inexact changes. Unless a restore has made it, changes are missing before it.
+    case state(isRestored: Bool)
+    /// A history's changes end at this revision.
+    case end(Int64)
+  }
+
+  /// A restore begins a new log, and the archive takes its first snapshot at once. A history whose oldest snapshot has
+  /// more entries than this has lost its beginning.
+  private static let foundingEntries: UInt64 = 64
   private static let keyFile: String = "pki/encryption-config.yaml"
 
   private let keyFiles: [(name: String, bytes: [UInt8])]
@@ -98,6 +128,8 @@ public struct ClusterPast: Sendable {
     var live: [String: Int64] = [:]
     var last: Int64 = 0
     var warnings: [String] = []
+    /// Whether the history before was read to its end.
+    var isComplete: Bool = false
   }
 
   typealias Prefix = (text: String, isWanted: @Sendable (String) -> Bool)
@@ -109,16 +141,18 @@ public struct ClusterPast: Sendable {
   /// - Returns: and a warning for each damaged file or earlier history, whose changes are missing.
   func reduce<Outcome: Sendable>(
     _ prefixes: [Prefix], in archive: ClusterArchive, into initial: Outcome,
+    mark: @escaping @Sendable (inout Outcome, Mark) -> Void = { _, _ in },
     _ add: @escaping @Sendable (inout Outcome, Change) -> Void
   ) async throws -> (outcome: Outcome, warnings: [String]) {
     var fold: Fold<Outcome> = Fold(outcome: initial)
     for catalog in archive.lineage {
       do {
         fold = try await archive.source.read(catalog, scratch: scratch) { [fold] reader in
-          try reduce(prefixes, from: fold, &reader, add)
+          try reduce(prefixes, from: fold, &reader, mark, add)
         }
       } catch let failure as StartFailure where catalog.history != archive.lineage.last?.history {
         fold.warnings.append("the earlier history \(ArchiveFile.folder(of: catalog.history)) is left out: \(failure)")
+        fold.isComplete = false
       }
     }
     return (fold.outcome, fold.warnings)
@@ -126,7 +160,7 @@ public struct ClusterPast: Sendable {
 
   private func reduce<Outcome: Sendable>(
     _ prefixes: [Prefix], from start: Fold<Outcome>, _ reader: inout ArchiveReader,
-    _ add: (inout Outcome, Change) -> Void
+    _ mark: (inout Outcome, Mark) -> Void, _ add: (inout Outcome, Change) -> Void
   ) throws -> Fold<Outcome> {
     let values: StoredValueReader = try values(
       beside: (try? reader.attachments(at: LogIndex(.max)))?.files[Self.keyFile])
@@ -140,8 +174,11 @@ public struct ClusterPast: Sendable {
       add(
         &fold.outcome, Change(key: stored.key, object: object, revision: stored.revision, time: time, isExact: isExact))
     }
+    let spans: [ArchiveCatalog.Span] = reader.catalog.spans
+    let founding: ArchiveFile? = spans.map(\.snapshot).first { $0.last.rawValue <= Self.foundingEntries }
     try reader.replayAll { store, time in
       let view: StoreView = store.publish()
+      mark(&fold.outcome, .state(isRestored: fold.isComplete && view.revision.rawValue == founding?.revision))
       let found: [StoredKey] = try ranges.flatMap { try $0.keys.keys(in: view, where: $0.isWanted) }
       for key in Set(fold.live.keys).subtracting(found.map(\.key)).sorted() {
         try take(StoredKey(key: key, value: nil, revision: fold.last + 1), time: time, isExact: false)
@@ -159,6 +196,8 @@ public struct ClusterPast: Sendable {
       }
       fold.last = view.revision.rawValue
     }
+    mark(&fold.outcome, .end(fold.last))
+    fold.isComplete = fold.last >= spans.last?.endRevision ?? .max
     fold.warnings += reader.damage.map { "\($0); its changes are missing here" }
     return fold
   }

@@ -12,15 +12,23 @@ public struct PastObject: Sendable {
 
 /// The cluster's objects at one moment.
 public struct PastState {
-  static let definitionsPrefix: String = "/registry/apiextensions.k8s.io/customresourcedefinitions/"
-  static let volumesPrefix: String = "/registry/persistentvolumes/"
-  static let namespacesPrefix: String = "/registry/namespaces/"
-  static let nodesPrefix: String = "/registry/minions/"
+  static let definitionsPrefix: String = prefix(of: "customresourcedefinitions")
+  static let volumesPrefix: String = prefix(of: "persistentvolumes")
+  static let namespacesPrefix: String = prefix(of: "namespaces")
+  static let nodesPrefix: String = prefix(of: "nodes")
   /// All objects' keys begin with this.
   static let root: String = "/registry/"
 
   let view: StoreView
   let values: StoredValueReader
+
+  /// The beginning of the keys of a built-in resource, as the API server spells it.
+  static func prefix(of plural: String) -> String {
+    guard let resource = ObjectQuery.builtIn.first(where: { $0.plural == plural }) else {
+      preconditionFailure("\(plural) is no built-in resource")
+    }
+    return resource.storageKeyPrefix()
+  }
 
   func objects(below prefix: String, where isWanted: (String) -> Bool = { _ in true }) throws -> [PastObject] {
     try KeyPrefix(prefix).keys(in: view, where: isWanted).compactMap(values.object)
@@ -71,6 +79,8 @@ extension Value {
   func isKind(_ kind: String, in group: String = "") -> Bool {
     GroupVersionKind(of: self).map { $0.kind == kind && $0.group == group } ?? false
   }
+
+  var isClaim: Bool { isKind("PersistentVolumeClaim") }
 
   /// Whether deleting the object deletes others that name no owner.
   var isContainer: Bool { isKind("Namespace") || isKind("CustomResourceDefinition", in: "apiextensions.k8s.io") }

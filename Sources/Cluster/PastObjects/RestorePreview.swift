@@ -1,7 +1,6 @@
 import Diagnostics
 import KubeAPI
 import KubeSchema
-import LocalVolumeRules
 import SnapshotStorage
 import StoreMember
 
@@ -9,15 +8,27 @@ import StoreMember
 public struct RestorePreview {
   /// How many objects a sentence names; the rest are counted.
   private static let named: Int = 10
+  /// A running cluster is always some seconds ahead of its archive. A lag of up to this counts as no gap.
+  private static let archiveLagMicroseconds: Int64 = 30_000_000
   /// Objects of these resources let somebody in.
   private static let granting: Set<String> = ["serviceaccounts", "rolebindings", "clusterrolebindings"]
 
   private let restored: ClusterOutline
   /// Nil if the machine has no store that can be read.
   private let present: ClusterOutline?
+  /// What has become of the volumes.
+  private var history: VolumeHistory
 
-  public init(restoring restored: ClusterOutline, over present: ClusterOutline?) {
-    (self.restored, self.present) = (restored, present)
+  /// - Parameter volumes: from the archive. Without it, only the present state shows who has had a volume.
+  public init(
+    restoring restored: ClusterOutline, over present: ClusterOutline?, volumes: VolumeHistory = VolumeHistory()
+  ) {
+    (self.restored, self.present, history) = (restored, present, volumes)
+    history.recall(Array(restored.volumes.values), at: restored.revision)
+    guard let later, later.revision >= max(restored.revision, volumes.end.revision) else { return }
+    let isArchived: Bool =
+      later.revision == volumes.end.revision || later.time ?? .max <= volumes.end.time + Self.archiveLagMicroseconds
+    history.add(state: Array(later.volumes.values), after: isArchived && volumes.end.revision > 0 ? nil : .gap)
   }
 
   /// The present state, if it is a state of the same cluster.
@@ -25,7 +36,7 @@ public struct RestorePreview {
 
   public var replacesAnotherCluster: Bool { present != nil && later == nil }
 
-  private static func list(_ names: some Sequence<String>) -> String {
+  static func list(_ names: some Sequence<String>) -> String {
     let all: [String] = names.sorted()
     return all.prefix(named).joined(separator: ", ") + (all.count > named ? " and \(all.count - named) more" : "")
   }
@@ -80,7 +91,8 @@ public struct RestorePreview {
 
   /// What an operator may not expect of the restore, without a final stop.
   public var warnings: [String] {
-    var found: [String] = []
+    let volumes: VolumeWarnings = VolumeWarnings(restoring: restored, over: later, history: history)
+    var found: [String] = volumes.urgent
     func add(_ text: String, _ keys: some Collection<String>) {
       if !keys.isEmpty { found.append("\(text): \(Self.titles(keys))") }
     }
@@ -89,7 +101,7 @@ public struct RestorePreview {
       add(
         "these may repeat work that was done after that moment", Array(restored.cronJobs.keys) + restored.unfinishedJobs
       )
-      return found + ["tokens and permissions that were revoked after that moment are valid again"]
+      return found + ["tokens and permissions that were revoked after that moment are valid again"] + volumes.others
     }
     let repeated: [String] =
       restored.cronJobs.filter { key, last in later.cronJobs[key].map { $0 > last } ?? true }.map(\.key)
@@ -100,30 +112,6 @@ public struct RestorePreview {
         && (restored.tokens.contains(key) || Self.granting.contains(ObjectKeyName(key)?.resource ?? ""))
     }
     add("these have since been deleted or changed, and grant their former access again", revived)
-    func add(_ text: String, volumes: some Collection<VolumeView>) {
-      let names: [String] = volumes.map { volume in
-        let claim: String? = volume.claim["name"].string.map { "\(volume.claim["namespace"].string ?? "")/\($0)" }
-        return claim.map { "\($0) (\(volume.name)\(volume.trashNode.map { " on " + $0 } ?? ""))" } ?? volume.name
-      }
-      if !names.isEmpty { found.append("\(text): \(Self.list(names))") }
-    }
-    add(
-      "these claims' volumes were made later; their data stays, and 'martlet undelete pvc NAME -n NAMESPACE --revision "
-        + "\(later.revision)' puts it back",
-      volumes: later.volumes.filter { restored.volumes[$0.key] == nil }.values)
-    let deleted: [VolumeView] = restored.volumes.filter { later.volumes[$0.key] == nil }.values.filter {
-      $0.trashNode != nil
-    }
-    func isErased(_ volume: VolumeView) -> Bool {
-      volume.trashNode.flatMap { later.nodes[$0] }.flatMap { VolumeInventory.hasDirectory(of: volume, on: $0) } == false
-    }
-    // A node erases its trash also while the cluster is down, so the Node's inventory may be out of date.
-    add(
-      "these claims get their data back from their nodes' trash, unless a node has erased it since its last report",
-      volumes: deleted.filter { !isErased($0) })
-    add(
-      "THE DATA OF THESE CLAIMS IS GONE, so their pods will wait until you delete them and their claims",
-      volumes: deleted.filter(isErased))
-    return found
+    return found + volumes.others
   }
 }

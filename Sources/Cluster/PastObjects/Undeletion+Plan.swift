@@ -1,110 +1,133 @@
 import KubeAPI
-import LocalVolumeRules
 import Primitives
 import SnapshotStorage
 
 // Compares the deleted objects with the running cluster.
 
 extension Undeletion {
+  /// What the command line adds to a plan.
+  public struct Options: Sendable {
+    /// The volumes to bind whatever has happened to them.
+    let forcedVolumes: Set<String>
+    /// The flags that another `martlet undelete` needs to find this cluster and its archive, each after a space.
+    let placeFlags: String
+
+    public init(forcedVolumes: [String] = [], placeFlags: String = "") {
+      (self.forcedVolumes, self.placeFlags) = (Set(forcedVolumes), placeFlags)
+    }
+  }
+
   /// How long a node may take to move a released volume into its trash.
   private static let releaseTimeout: Duration = .seconds(20)
 
-  private typealias Lookup = (_ key: String) async throws -> Value?
+  /// Whether the plan needs a `VolumeHistory`.
+  public var concernsVolumes: Bool {
+    found.values.contains { $0.object.isClaim || $0.object.isKind("PersistentVolume") }
+  }
 
-  /// Leaves out what exists now, so that applying the manifests rolls nothing back.
+  /// Reads what exists now, and makes the plan.
   ///
-  /// - Throws: while a deletion is still under way, whose outcome for the volumes is open.
-  public func plan(beside live: LiveStore, past: ClusterPast) async throws -> UndeletePlan {
-    func present(_ key: String) async throws -> Value? {
-      try await live.get(key).flatMap { try past.values().object($0)?.object }
+  /// - Parameter start: the store's revision before the archive was read. A history that ends earlier has a gap.
+  public func plan(
+    beside live: LiveStore, past: ClusterPast, volumes archived: VolumeHistory, since start: Int64, options: Options
+  ) async throws -> UndeletePlan {
+    func list(_ prefix: String) async throws -> [PastObject] {
+      try await live.list(prefix).compactMap(past.values().object)
     }
-    var candidates: [UndeletePlan.Candidate] = []
-    var states: [String: UndeletePlan.Volume] = [:]
-    var (existing, hints): (Int, [String]) = (0, [])
+    let objects: [Value] = found.values.map(\.object)
+    var present: [String: Value] = [:]
+    for key in Set(found.keys).union(Self.namespaces(of: objects).map { PastState.namespacesPrefix + $0 }) {
+      present[key] = try await live.get(key).flatMap { try past.values().object($0)?.object }
+    }
+    for prefix in Set(objects.compactMap { HelmRecord($0)?.release ?? HelmRecord.release(of: $0) }).flatMap(\.prefixes)
+    {
+      for record in try await list(prefix) { present[record.key] = record.object }
+    }
+    var claims: ClaimReturns = ClaimReturns(history: archived, forced: options.forcedVolumes)
+    guard concernsVolumes else { return try plan(beside: present, claims: claims, flags: options.placeFlags) }
+    if let moment { claims.history.recall(moment.volumes, at: moment.revision) }
+    let deleted: [Value] = found.filter { $0.value.object.isClaim && present[$0.key] == nil }.map(\.value.object)
     let deadline: ContinuousClock.Instant = .now + Self.releaseTimeout
+    var cause: VolumeHistory.Break? = archived.end.revision < start ? .gap : nil
+    while true {
+      claims.history.add(
+        state: try await list(PastState.volumesPrefix).map { VolumeView($0.object) }, after: cause.take())
+      for node in try await list(PastState.nodesPrefix).map({ NodeView($0.object) }) { claims.nodes[node.name] = node }
+      guard .now < deadline, deleted.contains(where: claims.isLeaving) else { break }
+      try await Task.sleep(for: .milliseconds(500))
+    }
+    return try plan(beside: present, claims: claims, flags: options.placeFlags)
+  }
+
+  private static func namespaces(of objects: [Value]) -> [String] {
+    Set(objects.map { AnyObjectView($0).namespace }).subtracting([""]).sorted()
+  }
+
+  /// Leaves out what exists now, so that applying the manifests rolls nothing back. Pure.
+  ///
+  /// - Parameter present: by their keys, the objects that were found, their namespaces, and their records of Helm.
+  /// - Throws: while a deletion is still under way, whose outcome for the volumes is open.
+  func plan(beside present: [String: Value], claims: ClaimReturns, flags: String) throws -> UndeletePlan {
+    let helm: HelmReturns = HelmReturns(present: present.values)
+    var candidates: [UndeletePlan.Candidate] = []
+    var (existing, hints): (Int, [String]) = (0, [])
     for (key, (object, isNamed)) in found.sorted(by: { $0.key < $1.key }) {
-      if let now = try await present(key) {
-        // A claim that is still terminating would be left out, and its pod would then get an empty volume.
-        let matters: Bool = isNamed || object.isKind("PersistentVolumeClaim")
-        if matters, AnyObjectView(now).isBeingDeleted { throw Self.isUnderWay(now) }
+      let now: Value? = present[key]
+      // A claim that is still terminating would be left out, and its pod would then get an empty volume.
+      if let now, isNamed || object.isClaim, AnyObjectView(now).isBeingDeleted {
+        throw StartFailure("\(now.title) is still being deleted; try again once it is gone")
+      }
+      hints += otherVolumes(of: object, at: key, beside: now, claims: claims, flags: flags)
+      if let now, !ClaimReturns.isHeld(now), !helm.undoesUninstall(object) {
         existing += 1
-        hints += otherVolumes(of: object, at: key, beside: now, exists: true)
-        continue
-      }
-      hints += otherVolumes(of: object, at: key, beside: object, exists: false)
-      candidates.append(UndeletePlan.Candidate(object: object, isNamed: isNamed))
-      if object.isKind("PersistentVolumeClaim"), let name = object["spec"]["volumeName"].string {
-        states[name] = try await volume(name, of: AnyObjectView(object).uid, present, until: deadline)
+      } else if !isNamed, helm.isOutdated(object) {
+        hints.append("\(object.title) is left out, since its Helm release was installed again.")
+      } else {
+        candidates.append(UndeletePlan.Candidate(object: object, isNamed: isNamed, exists: now != nil))
       }
     }
-    for namespace in Set(candidates.map { AnyObjectView($0.object).namespace }).subtracting([""]).sorted() {
+    var plan: UndeletePlan = UndeletePlan(candidates, claims: claims)
+    for namespace in Self.namespaces(of: plan.manifests) {
       let key: String = PastState.namespacesPrefix + namespace
-      guard found[key] == nil, try await present(key) == nil else { continue }
-      hints.append("The namespace \(namespace) doesn't exist: create it, or undelete it, before you apply this.")
+      if let now = present[key], AnyObjectView(now).isBeingDeleted {
+        hints.append(
+          "The namespace \(namespace) is still being deleted, and takes no objects: undelete it once it is gone.")
+      } else if present[key] == nil, found[key] == nil {
+        hints.append("The namespace \(namespace) doesn't exist: create it, or undelete it, before you apply this.")
+      }
     }
-    var plan: UndeletePlan = UndeletePlan(candidates, volumes: states)
+    hints += helm.notes(after: plan.manifests, flags: flags)
     plan.notes = notes + plan.notes + hints + (existing == 0 ? [] : ["Left out, since they exist now: \(existing)."])
     return plan
   }
 
-  /// Points to the data of a claim that was made again, empty, after a deletion.
+  /// Points to the data that a claim of this name has had in another volume, before or after.
   ///
-  /// - Parameter current: the claim as it exists, or as the manifests will make it.
-  private func otherVolumes(of claim: Value, at key: String, beside current: Value, exists: Bool) -> [String] {
-    guard claim.isKind("PersistentVolumeClaim") else { return [] }
-    let view: AnyObjectView = AnyObjectView(claim)
-    var seen: Set<String?> = [current["spec"]["volumeName"].string, nil]
-    let deletions: [Deletions.Deletion] = (claimDeletions[key] ?? []).reversed()
-    let others: [(volume: String?, command: String)] =
-      deletions.map { deletion in
-        let time: String = deletion.time.map { " (deleted at \(TypedTime.text($0)))" } ?? ""
-        return (
-          deletion.object["spec"]["volumeName"].string,
-          "'martlet undelete pvc \(view.name) -n \(view.namespace) --revision \(deletion.revision - 1)'\(time)"
-        )
-      } + [(claim["spec"]["volumeName"].string, "this command again")]
-    let step: String =
-      exists ? "scale its workload to 0, delete the claim, and" : "leave the claim and its workload out at first, and"
-    return others.filter { seen.insert($0.volume).inserted }.map {
-      "\(claim.title) HAS ALSO HAD ANOTHER VOLUME, \($0.volume ?? ""). To get that data, \(step) run \($0.command)."
-    }
-  }
-
-  private static func isUnderWay(_ object: Value) -> StartFailure {
-    StartFailure("\(object.title) is still being deleted; try again once it is gone")
-  }
-
-  /// Waits for a local volume that its node is about to delete, since that deletion would cross the manifests.
-  private func volume(_ name: String, of claim: String, _ present: Lookup, until deadline: ContinuousClock.Instant)
-    async throws -> UndeletePlan.Volume
+  /// - Parameter now: the claim of this name that exists.
+  private func otherVolumes(of claim: Value, at key: String, beside now: Value?, claims: ClaimReturns, flags: String)
+    -> [String]
   {
-    let key: String = PastState.volumesPrefix + name
-    var state: UndeletePlan.Volume = UndeletePlan.Volume(past: volumes[key])
-    while true {
-      state.past = state.present ?? state.past
-      state.present = try await present(key)
-      guard let volume = (state.present ?? state.past).map(VolumeView.init), let host = volume.trashNode else {
-        return state
+    guard claim.isClaim else { return [] }
+    let view: AnyObjectView = AnyObjectView(claim)
+    let stays: Value? = now.flatMap { ClaimReturns.isHeld($0) ? nil : .some($0) }
+    var seen: Set<String?> = [(stays ?? claim)["spec"]["volumeName"].string, nil]
+    let others: [(claim: Value, command: String)] =
+      (claimDeletions[key] ?? []).reversed().map { deletion in
+        let time: String =
+          deletion.time.map { " (deleted \(deletion.isExact ? "at" : "before") \(TypedTime.text($0)))" } ?? ""
+        return (
+          deletion.object,
+          "'martlet undelete pvc \(view.name) -n \(view.namespace) --revision \(deletion.revision - 1)\(flags)'\(time)"
+        )
+      } + [(claim, "this command again")]
+    let step: String =
+      stays == nil
+      ? "leave the claim and its workload out at first, and"
+      : "scale its workload to 0, give its present volume the reclaim policy Retain, delete the claim, and"
+    return others.filter { seen.insert($0.claim["spec"]["volumeName"].string).inserted && claims.mayHaveData($0.claim) }
+      .map {
+        "\(claim.title) HAS ALSO HAD ANOTHER VOLUME, \(VolumeClaimView($0.claim).volumeName). To get that data, "
+          + "\(step) run \($0.command)."
       }
-      let node: NodeView? = try await present(PastState.nodesPrefix + host).map(NodeView.init)
-      let isLeaving: Bool = state.present != nil && volume.claim["uid"].string == claim
-      guard isLeaving, node?.isReady == true || volume.isBeingDeleted, .now < deadline else {
-        if isLeaving, volume.isBeingDeleted { throw Self.isUnderWay(volume.object) }
-        state.hasDirectory =
-          state.present != nil ? true : node.flatMap { VolumeInventory.hasDirectory(of: volume, on: $0) }
-        return state
-      }
-      try await Task.sleep(for: .milliseconds(200))
-    }
-  }
-}
-
-extension VolumeView {
-  /// The node whose trash gets this volume's directory; nil unless a node provisioned it with the policy Delete.
-  var trashNode: String? {
-    guard annotations["pv.kubernetes.io/provisioned-by"].string == StorageClassView.localProvisioner,
-      object["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-    else { return nil }
-    return labels["kubernetes.io/hostname"].string
   }
 }

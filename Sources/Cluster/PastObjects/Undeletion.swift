@@ -1,65 +1,24 @@
 import Archive
 import KubeAPI
 import KubeSchema
+import MVCC
 import Primitives
 import StoreMember
 
 /// Finds deleted objects in the past, with the objects that went with them.
 public struct Undeletion: Sendable {
-  /// The last deletion of each object, from its changes in order.
-  struct Deletions: Sendable {
-    struct Deletion: Sendable {
-      /// As it was before the deletion began.
-      let past: PastObject
-      let revision: Int64
-      /// Microseconds since 1970.
-      let time: Int64?
-      let isExact: Bool
-
-      var object: Value { past.object }
-    }
-
-    private var alive: [String: Value] = [:]
-    private(set) var last: [String: Deletion] = [:]
-    /// The newest deletions of each claim that had a volume, oldest first.
-    private(set) var claims: [String: [Deletion]] = [:]
-
-    mutating func add(_ change: ClusterPast.Change) {
-      if let object = change.object, !AnyObjectView(object).isBeingDeleted {
-        alive[change.key] = object
-      } else if let object = alive.removeValue(forKey: change.key) {
-        last[change.key] = Deletion(
-          past: PastObject(key: change.key, object: object), revision: change.revision, time: change.time,
-          isExact: change.isExact)
-        guard object.isKind("PersistentVolumeClaim"), !object["spec"]["volumeName"].isEmpty,
-          let deletion = last[change.key]
-        else { return }
-        claims[change.key] = claims[change.key, default: []].suffix(3) + [deletion]
-      }
-    }
-
-    /// The objects of a namespace or a definition that were deleted shortly before it, as `kubectl delete -f` does.
-    func preceding(_ container: Deletion) -> [Deletion] {
-      guard container.isExact, let end = container.time else { return [] }
-      let name: String = AnyObjectView(container.object).name
-      return last.values.filter { other in
-        guard other.isExact, other.revision < container.revision, other.time ?? 0 >= end - precedingMicroseconds,
-          let key = ObjectKeyName(other.past.key)
-        else { return false }
-        return container.object.isKind("Namespace") ? key.namespace == name : key.resource == name
-      }.sorted { $0.past.key < $1.past.key }
-    }
-  }
-
-  private static let precedingMicroseconds: Int64 = 60_000_000
-
   /// By their keys.
   private(set) var found: [String: (object: Value, isNamed: Bool)] = [:]
-  /// PersistentVolumes, by their keys.
-  private(set) var volumes: [String: Value] = [:]
+  /// The PersistentVolumes of the moment that the user has named.
+  private(set) var moment: (volumes: [VolumeView], revision: Int64)?
   private(set) var notes: [String] = []
   /// See `Deletions.claims`.
   private(set) var claimDeletions: [String: [Deletions.Deletion]] = [:]
+
+  init(_ objects: [PastObject], claimDeletions: [String: [Deletions.Deletion]] = [:]) {
+    self.claimDeletions = claimDeletions
+    add(objects)
+  }
 
   /// The objects that a query selects in a past state, with those that they contained or owned.
   public init(_ query: ObjectQuery, in state: PastState) throws {
@@ -74,10 +33,9 @@ public struct Undeletion: Sendable {
     if mayOwn {
       addDependents(among: try state.objects(below: PastState.root) { ObjectKeyName($0)?.mayHoldData == true })
     }
-    let wanted: Set<String> = Set(volumeNames.map { PastState.volumesPrefix + $0 })
-    for volume in try state.objects(below: PastState.volumesPrefix, where: wanted.contains) {
-      volumes[volume.key] = volume.object
-    }
+    guard concernsVolumes else { return }
+    let volumes: [PastObject] = try state.objects(below: PastState.volumesPrefix)
+    moment = (volumes.map { VolumeView($0.object) }, state.view.revision.rawValue)
   }
 
   /// The objects that a query selects, each as it was before its last deletion.
@@ -91,8 +49,6 @@ public struct Undeletion: Sendable {
     var earliest: Int64 = .max
     for (key, deletion) in deletions.last.sorted(by: { $0.key < $1.key }) {
       let object: Value = deletion.object
-      // A volume's policy at its own deletion decides what became of its data.
-      if key.hasPrefix(PastState.volumesPrefix) { volumes[key] = object }
       guard
         let selection = selections.first(where: { key.hasPrefix($0.prefix) && $0.has(key: key) && $0.matches(object) })
       else { continue }
@@ -110,18 +66,17 @@ public struct Undeletion: Sendable {
     addDependents(among: deletions.last.values.filter { $0.revision >= earliest }.map(\.past))
   }
 
-  /// The keys whose deletions matter: the selected objects, volumes, and what those objects may have contained or owned.
+  /// The keys whose deletions matter: the selected objects, and what they may have contained or owned.
   private static func prefixes(for selections: [ObjectQuery.Selection]) -> [ClusterPast.Prefix] {
     let namespaces: [ObjectQuery.Selection] = selections.filter { $0.resource.storagePrefix == "namespaces" }
     let mayOwn: Bool = selections.contains(where: \.mayOwnData)
     guard mayOwn || !namespaces.isEmpty else {
       return selections.map { selection in (selection.prefix, { @Sendable in selection.has(key: $0) }) }
-        + [(PastState.volumesPrefix, { @Sendable _ in true })]
     }
     let isWanted: @Sendable (String) -> Bool = { key in
       if selections.contains(where: { key.hasPrefix($0.prefix) && $0.has(key: key) }) { return true }
       guard let name = ObjectKeyName(key), !name.isPassing else { return false }
-      return ["persistentvolumes", "customresourcedefinitions"].contains(name.resource) || mayOwn && name.mayHoldData
+      return name.resource == "customresourcedefinitions" || mayOwn && name.mayHoldData
         || !name.namespace.isEmpty && namespaces.contains { $0.has(key: name.namespace) }
     }
     return [(PastState.root, isWanted)]
@@ -139,8 +94,11 @@ public struct Undeletion: Sendable {
   }
 
   private mutating func add(preceding: [PastObject], container: Value, _ deletions: Deletions) {
-    // An object that was terminating when its container was deleted counts as it was before that.
-    let added: [PastObject] = preceding.filter { found[$0.key].map { AnyObjectView($0.object).isBeingDeleted } ?? true }
+    // An object that was on its way out when its container was deleted counts as it was before that.
+    let added: [PastObject] = preceding.filter { past in
+      found[past.key].map { AnyObjectView($0.object).isBeingDeleted || HelmRecord($0.object)?.isUninstalled == true }
+        ?? true
+    }
     for past in added {
       found[past.key] = (past.object, false)
       let definition: String = PastState.definitionsPrefix + (ObjectKeyName(past.key)?.resource ?? "")
@@ -162,12 +120,6 @@ public struct Undeletion: Sendable {
       }
       add(owned)
       owners = Set(owned.map { AnyObjectView($0.object).uid })
-    }
-  }
-
-  private var volumeNames: [String] {
-    found.values.map(\.object).filter { $0.isKind("PersistentVolumeClaim") }.compactMap {
-      $0["spec"]["volumeName"].string
     }
   }
 }

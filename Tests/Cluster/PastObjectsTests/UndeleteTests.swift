@@ -11,8 +11,8 @@ private func object(_ kind: String, _ name: String = "a", _ rest: String = "", m
   return try YAML.parse(Array(text.replacing(", }", with: "}").utf8))
 }
 
-private func plan(_ objects: [Value], volumes: [String: UndeletePlan.Volume] = [:]) -> UndeletePlan {
-  UndeletePlan(objects.map { UndeletePlan.Candidate(object: $0) }, volumes: volumes)
+private func plan(_ objects: [Value]) -> UndeletePlan {
+  UndeletePlan(objects.map { UndeletePlan.Candidate(object: $0) }, claims: ClaimReturns())
 }
 
 @Suite struct UndeleteTests {
@@ -54,38 +54,33 @@ private func plan(_ objects: [Value], volumes: [String: UndeletePlan.Volume] = [
     #expect(job.manifest["spec"] == ["template": ["metadata": ["labels": ["a": "b"]]]])
   }
 
-  @Test(arguments: [
-    ("Retain", "data", true, "with its data"), ("Retain", "data", false, "unless somebody has removed it"),
-    ("Retain", "other", true, "IS GONE: its volume v now belongs to the claim shop/other"),
-    ("Delete", "data", false, "IS GONE: its volume v was deleted"), ("Delete", "data", true, "is being deleted"),
-  ])
-  func aClaimIsBoundOnlyToAVolumeThatKeptItsData(policy: String, user: String, exists: Bool, note: String) throws {
-    let volume = try object(
-      "PersistentVolume", "v",
-      "spec: {persistentVolumeReclaimPolicy: \(policy), claimRef: {namespace: shop, name: \(user), uid: old}}")
+  @Test func ofWhatWasTerminatingOnlyAClaimComesBackAndTheRestIsNamed() throws {
     let made = plan(
-      [try object("PersistentVolumeClaim", "data", "spec: {volumeName: v}")],
-      volumes: ["v": UndeletePlan.Volume(past: volume, present: exists ? volume : .none)])
-    let isBound = policy == "Retain" && user == "data"
-    #expect(made.notes.count == 1 && made.notes[0].contains(note), "\(made.notes)")
-    #expect(made.manifests.count == (isBound ? 2 : 1))
-    #expect(made.manifests.last?["spec"].has("volumeName") == isBound)
-    #expect(made.manifests[0]["spec"]["claimRef"]["uid"].isEmpty)
+      try ["ConfigMap", "PersistentVolumeClaim"].map { try object($0, metadata: "deletionTimestamp: t") })
+    #expect(made.manifests.map { $0["kind"] } == ["PersistentVolumeClaim"])
+    #expect(made.notes == ["ConfigMap shop/a was already being deleted, and is left out. To get it, name it."])
   }
 
-  @Test(
-    arguments: [(true, "with its data on the node n"), (false, "IS GONE"), (nil, "hasn't reported")]
-      as [(Bool?, String)])
-  func aLocalVolumeComesBackUnlessItsNodeSaysThatItIsErased(hasDirectory: Bool?, note: String) throws {
-    let volume = try object(
-      "PersistentVolume", "v", "spec: {persistentVolumeReclaimPolicy: Delete, claimRef: {namespace: shop, name: data}}",
-      metadata:
-        "annotations: {pv.kubernetes.io/provisioned-by: martlet.io/local}, labels: {kubernetes.io/hostname: 'n'}")
+  @Test func whatATeardownHadDoneIsLeftOutOrNamed() throws {
     let made = plan(
-      [try object("PersistentVolumeClaim", "data", "spec: {volumeName: v}")],
-      volumes: ["v": UndeletePlan.Volume(past: volume, hasDirectory: hasDirectory)])
-    #expect(made.notes.count == 1 && made.notes[0].contains(note), "\(made.notes)")
-    #expect(made.manifests.count == (hasDirectory == false ? 1 : 2))
+      try [
+        object("Job", "wipe", metadata: "annotations: {helm.sh/hook: 'pre-delete, post-delete'}"),
+        object("Secret", metadata: "annotations: {helm.sh/hook: 'pre-install,pre-delete'}"),
+        object("Deployment", "web", "spec: {replicas: 0}"),
+      ])
+    #expect(made.manifests.map { $0["kind"] } == ["Secret", "Deployment"])
+    #expect(made.notes.count == 2 && made.notes[1].contains("scaled to 0"), "\(made.notes)")
+  }
+
+  @Test func aNamespaceThatTakesNoObjectsIsNamed() throws {
+    let undeletion = Undeletion([PastObject(key: "/registry/secrets/shop/a", object: try object("Secret"))])
+    func notes(_ namespace: Value?) throws -> [String] {
+      let present = namespace.map { ["/registry/namespaces/shop": $0] } ?? [:]
+      return try undeletion.plan(beside: present, claims: ClaimReturns(), flags: "").notes
+    }
+    #expect(try notes(.none) == ["The namespace shop doesn't exist: create it, or undelete it, before you apply this."])
+    #expect(try notes(object("Namespace", "shop")).isEmpty)
+    #expect(try notes(object("Namespace", "shop", metadata: "deletionTimestamp: t"))[0].contains("still being deleted"))
   }
 
   @Test func claimsAndSecretsComeBackAlthoughAnOperatorOwnedThem() throws {
@@ -95,7 +90,7 @@ private func plan(_ objects: [Value], volumes: [String: UndeletePlan.Volume] = [
   }
 
   @Test func aDeletionCountsFromItsBeginning() throws {
-    var deletions = Undeletion.Deletions()
+    var deletions = Deletions()
     let versions: [Value?] = try [
       object("Namespace", "shop", "n: 1"), object("Namespace", "shop", "n: 2", metadata: "deletionTimestamp: t"), .none,
       object("Namespace", "shop", "n: 3"),

@@ -35,14 +35,40 @@ struct PastFlags: ParsableArguments {
     }
   }
 
+  /// The flags that another command needs to read the same cluster and archive, each after a space.
+  var placeFlags: String {
+    [("--data-dir", place.dataDir), ("--dir", place.dir), ("--encryption-provider-config", encryptionProviderConfig)]
+      .compactMap { flag, path in path.map { " \(flag) \(NodeFiles.absolute($0))" } }.joined()
+      + (place.s3.etcdS3 ? " --s3" : "")
+  }
+
   /// All that is archived of the cluster, also from before its restores.
-  func wholeArchive(_ past: ClusterPast) async throws -> ClusterArchive {
-    let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: .latest, past)
+  func wholeArchive(_ past: ClusterPast) async throws -> ClusterArchive { try await wholeArchive(past, named: history) }
+
+  private func wholeArchive(_ past: ClusterPast, named history: String?) async throws -> ClusterArchive {
+    let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: .latest, past, named: history)
     return try await ClusterArchive(catalog, of: source, scratch: past.scratch)
   }
 
+  /// Who has had the cluster's volumes, until now, whichever moment or history the objects come from.
+  ///
+  /// - Parameter read: the result of `wholeArchive`, if the caller has it.
+  /// - Returns: an empty history if no archive can be read. A snapshot can be undeleted from without one.
+  func volumeHistory(_ past: ClusterPast, in read: ClusterArchive?) async -> VolumeHistory {
+    do {
+      var archive: ClusterArchive = if let read { read } else { try await wholeArchive(past) }
+      if history != nil, let own = try? await wholeArchive(past, named: nil) { archive = archive.joined(with: own) }
+      return try await past.volumeHistory(in: archive)
+    } catch {
+      printError(LogLines.escaped("martlet: cannot read the history of the volumes: \(error)"))
+      return VolumeHistory()
+    }
+  }
+
   /// The history for a target. While the cluster runs, this waits for the changes that are on their way to its archive.
-  private func archive(for target: ArchiveTarget, _ past: ClusterPast) async throws -> (ArchiveSource, ArchiveCatalog) {
+  private func archive(for target: ArchiveTarget, _ past: ClusterPast, named history: String?) async throws
+    -> (ArchiveSource, ArchiveCatalog)
+  {
     let own: String? = place.ownHistory
     let live: LiveStore? = own == nil || history != nil ? nil : try? LiveStore(dataDirectory: place.dataDirectory)
     defer { live?.close() }
@@ -69,13 +95,28 @@ struct PastFlags: ParsableArguments {
     _ body: @escaping @Sendable (PastState) throws -> Outcome
   ) async throws -> Outcome? {
     if let target {
-      let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: target, past)
+      let (source, catalog): (ArchiveSource, ArchiveCatalog) = try await archive(for: target, past, named: history)
       return try await past.read(target, in: catalog, of: source, body)
     }
     guard let file else { return nil }
     return try await place.bucketFlags().withPlainFile(place.snapshot(named: file), in: past.scratch) {
       try past.read(snapshot: NodeFiles.absolute($0), body)
     }
+  }
+}
+
+extension SnapshotPlace {
+  /// Who has had the volumes since the moment that a restore goes back to; empty if no archive can be read, which must
+  /// not keep a cluster from being restored.
+  func volumeHistory(after restored: ClusterOutline, past: ClusterPast) async -> VolumeHistory {
+    guard restored.hasVolumes else { return VolumeHistory() }
+    do {
+      let source: ArchiveSource = try await archive()
+      let catalog: ArchiveCatalog = try await source.catalog(
+        for: .latest, named: nil, own: ownHistory, scratch: past.scratch)
+      return try await past.volumeHistory(
+        in: ClusterArchive(catalog, of: source, scratch: past.scratch), after: restored)
+    } catch { return VolumeHistory() }
   }
 }
 

@@ -13,7 +13,8 @@ struct UndeleteCommand: AsyncParsableCommand {
       Run it on a control-plane machine of the running cluster, as the owner of the data directory. It changes \
       nothing. Each object is as it was before its last deletion, unless a flag names a moment. A namespace or a \
       CustomResourceDefinition comes with its objects. What exists now, and what controllers make again, is left out. \
-      Claims get their volumes back from the nodes' trash; standard error says whose data is gone.
+      A claim gets its volume back, also from a node's trash, unless another claim has had it since. Standard error \
+      says what has become of each claim's data.
 
         martlet undelete namespace shop | kubectl apply -f -
         martlet undelete configmap/settings -n shop
@@ -23,18 +24,33 @@ struct UndeleteCommand: AsyncParsableCommand {
   @OptionGroup var selection: SelectionFlags
   @OptionGroup var moment: MomentFlags
 
+  @Option(
+    help: .init("Bind this volume to its former claim even if it may hold another claim's files.", valueName: "volume"))
+  var bindVolume: [String] = []
+
   func run() async throws {
     let query: ObjectQuery = try selection.query(flags)
     let live: LiveStore = try LiveStore(dataDirectory: flags.place.dataDirectory)
     defer { live.close() }
-    _ = try await live.revision()
+    let start: Int64 = try await live.revision()
     let target: ArchiveTarget? = try moment.target()
     let plan: UndeletePlan = try await flags.withPast { past in
       let atMoment: Undeletion? = try await flags.read(at: target, orFrom: moment.from, past: past) {
         try Undeletion(query, in: $0)
       }
-      if let atMoment { return try await atMoment.plan(beside: live, past: past) }
-      return try await Undeletion(query, deletedIn: flags.wholeArchive(past), past: past).plan(beside: live, past: past)
+      var archive: ClusterArchive?
+      let undeletion: Undeletion
+      if let atMoment {
+        undeletion = atMoment
+      } else {
+        let whole: ClusterArchive = try await flags.wholeArchive(past)
+        (undeletion, archive) = (try await Undeletion(query, deletedIn: whole, past: past), whole)
+      }
+      let volumes: VolumeHistory =
+        undeletion.concernsVolumes ? await flags.volumeHistory(past, in: archive) : VolumeHistory()
+      return try await undeletion.plan(
+        beside: live, past: past, volumes: volumes, since: start,
+        options: Undeletion.Options(forcedVolumes: bindVolume, placeFlags: flags.placeFlags))
     }
     for note in plan.notes { printError(LogLines.escaped(note)) }
     guard !plan.manifests.isEmpty else {
