@@ -65,7 +65,7 @@ public struct ClusterPast: Sendable {
 
   /// A restore begins a new log, and the archive takes its first snapshot at once. A history whose oldest snapshot has
   /// more entries than this has lost its beginning.
-  private static let foundingEntries: UInt64 = 64
+  private static let foundingEntries: UInt64 = 256
   private static let keyFile: String = "pki/encryption-config.yaml"
 
   private let keyFiles: [(name: String, bytes: [UInt8])]

@@ -38,11 +38,13 @@ public struct UndeletePlan: Sendable {
         notes.append("\(object.title) had finished, and is left out so that it doesn't run again.")
       } else if !candidate.isNamed, HelmRecord.isDeleteHook(object) {
         notes.append("\(object.title) is left out, since Helm made it to uninstall a release.")
-      } else if object.isClaim || object.isKind("PersistentVolume") {
+      } else if object.isClaim {
         // A deleted claim stays for as long as pods use it, so those pods need it even if it was terminating.
         storage.append(object)
       } else if !candidate.isNamed, AnyObjectView(object).isBeingDeleted {
         notes.append("\(object.title) was already being deleted, and is left out. To get it, name it.")
+      } else if object.isKind("PersistentVolume") {
+        storage.append(object)
       } else {
         manifests.append(object.manifestWithManagers)
         if object["spec"]["replicas"] == 0 { notes.append("\(object.title) had been scaled to 0, and comes back so.") }

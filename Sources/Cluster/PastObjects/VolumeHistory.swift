@@ -19,8 +19,8 @@ import KubeAPI
 
 /// The versions of a cluster's PersistentVolumes. Pure; see the essay above.
 public struct VolumeHistory: Sendable {
-  /// `martlet undelete` gives this annotation a new value when it returns a volume to a claim. That tells the returned
-  /// claim, which has a new UID, from a stranger of the same name.
+  /// `martlet undelete` gives this annotation a new value when it returns a volume to a claim. That distinguishes the
+  /// returned claim, which has a new UID, from a stranger of the same name.
   static let returnKey: String = "martlet.io/undeleted-after"
   /// With this finalizer, a PersistentVolume outlasts the erasure of its storage.
   private static let erasureFinalizer: String = "external-provisioner.volume.kubernetes.io/finalizer"

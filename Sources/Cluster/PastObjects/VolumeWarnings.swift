@@ -53,7 +53,8 @@ struct VolumeWarnings {
     if let later {
       add(
         "these claims' volumes were made later; their data stays, and "
-          + "'martlet undelete pvc NAME -n NAMESPACE --revision \(later.revision)' puts it back", later.volumes.filter { restored.volumes[$0.key] == nil }.map(\.value))
+          + "'martlet undelete pvc NAME -n NAMESPACE --revision \(later.revision)' puts it back",
+        later.volumes.filter { restored.volumes[$0.key] == nil }.map(\.value))
     }
     // A node erases its trash also while the cluster is down, so the Node's inventory may be out of date.
     add(

@@ -52,7 +52,7 @@ import Testing
   }
 
   @Test(arguments: [VolumeStory.Source.hostPath, .local, .nfs, .staticCSI], ["v", "w"])
-  func storageIsFollowedThroughANewPersistentVolume(source: VolumeStory.Source, name: String) {
+  func storageIsFollowedThroughAnotherPersistentVolume(source: VolumeStory.Source, name: String) {
     var story = VolumeStory(source)
     story.release()
     story.delete()
