@@ -81,6 +81,31 @@ class Trash(Case):
         self.assertEqual(self.host.kubectl("exec", "-n", NAMESPACE, "again", "--", "sh", "-c", "wc -c </data/file").output, f"{2 << 20}\n")
         self.host.martlet("trash", "empty", *data)
 
+    def test_a_volume_that_another_claim_has_had_does_not_come_back(self):
+        data = "--data-dir", self.host.data
+
+        def offer(claim):
+            self.host.kubectl("delete", "-n", NAMESPACE, "pod,pvc", claim)
+            self.host.kubectl("patch", "pv", volume, "-p", json.dumps({"spec": {"claimRef": None}}))
+
+        self.run_writer("first", 1)
+        volume = self.api.get("PersistentVolumeClaim", "first", NAMESPACE)["spec"]["volumeName"]
+        self.host.kubectl("patch", "pv", volume, "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}))
+        self.host.martlet("snapshot", "save", "first.tar", *data)
+        offer("first")
+        self.run_writer("second", 1)
+        self.assertEqual(self.api.get("PersistentVolumeClaim", "second", NAMESPACE)["spec"]["volumeName"], volume)
+        offer("second")
+        printed = self.host.martlet("undelete", "pvc", "first", "-n", NAMESPACE, *data)
+        self.assertIn(f"has since been used by the claim {NAMESPACE}/second", printed.errors)
+        preview = self.host.martlet("snapshot", "restore", "first.tar", "--dry-run", "--store-ports=2379", *data).output
+        self.assertIn(f"{NAMESPACE}/first ({volume}, since used by {NAMESPACE}/second)", preview)
+        (self.host.machine.disk / "first.yaml").write_text(printed.output)
+        self.host.kubectl("apply", "-f", "first.yaml")
+        self.run_pod("first")
+        self.assertEqual(self.host.kubectl("exec", "-n", NAMESPACE, "first", "--", "sh", "-c", "echo /data/*").output, "/data/*\n")
+        self.host.kubectl("delete", "pv", volume)
+
     def test_the_oldest_volume_gives_way_to_a_living_one(self):
         for name in "older", "younger":
             self.run_writer(name, 400)
