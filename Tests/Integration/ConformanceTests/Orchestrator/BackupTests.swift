@@ -154,9 +154,10 @@ struct BackupTests {
     #expect(try BackupWorld().succeeds(restore + ["--to-revision", revision]).contains("up to revision \(revision)."))
   }
 
-  @Test("The snapshot directory of b1309c08 is restored to a time before its last changes")
-  func releasedSnapshotDirectory() throws {
-    let data = ReleasedData(folder: "b1309c0")
+  @Test(
+    "A released snapshot directory is restored to a time before its last changes",
+    arguments: ["b1309c0", "321fb03"].map(ReleasedData.init))
+  func releasedSnapshotDirectory(data: ReleasedData) throws {
     let folder = try data.unpack("archive.tar.xz")
     defer { withExtendedLifetime(folder) {} }
     let time = String(decoding: try data.read("archive-moment.txt").dropLast(), as: UTF8.self)
