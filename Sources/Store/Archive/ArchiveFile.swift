@@ -1,4 +1,5 @@
 import Primitives
+import Replica
 
 /// One file of an archive. Its name holds all that planning needs, so a listing replaces an index that writers would
 /// have to share. `Docs/Internals/Formats/Archive.md` specifies names and contents.
@@ -46,7 +47,7 @@ public struct ArchiveFile: Hashable, Comparable, Sendable {
   public static func prefix(of last: LogIndex) -> String { digits(last.rawValue, radix: 10, count: 20) }
 
   /// The name of a history's folder.
-  public static func folder(of history: UInt64) -> String { digits(history, radix: 16, count: 16) }
+  public static func folder(of history: UInt64) -> String { history.historyText }
 
   /// Nil for a name that `folder(of:)` doesn't make.
   public static func history(ofFolder name: String) -> UInt64? {

@@ -17,11 +17,12 @@ extension EtcdBackend {
   ///
   /// - Parameters:
   ///   - term: of the view's newest log entry.
+  ///   - history: the id of the cluster's history, which a restore records as its parent; zero for none.
   ///   - write: writes bytes of the file: where, and which.
   /// - Returns: the file's size in bytes.
   /// - Throws: what `write` throws.
   public static func write(
-    _ view: StoreView, term: Term, to write: @escaping BoltWriter.Write
+    _ view: StoreView, term: Term, history: UInt64 = 0, to write: @escaping BoltWriter.Write
   ) throws -> UInt64 {
     var database = BoltWriter(write: write)
     try writeAuth(view.auth, to: &database)
@@ -63,6 +64,7 @@ extension EtcdBackend {
       try database.add(key: "scheduledCompactRev".utf8, value: revision)
     }
     try database.add(key: "term".utf8, value: bigEndianBytes(term.rawValue))
+    if history != 0 { try database.add(key: historyKey.utf8, value: bigEndianBytes(history)) }
     return try database.finish()
   }
 

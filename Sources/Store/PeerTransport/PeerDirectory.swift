@@ -12,8 +12,6 @@ final class PeerDirectory: Sendable {
     var roster: ClusterRoster
     /// Callers that the roster doesn't have.
     var introduced: [ClusterMember] = []
-    /// Members that answered the last hello with "founded from another state".
-    var foundedOtherwise: Set<NodeID> = []
   }
   private let current: Mutex<State>
 
@@ -60,16 +58,6 @@ final class PeerDirectory: Sendable {
     if own.founders.contains(id) { return false }
     // A member that was added later shows none. Until the first name is published, nobody has been added.
     return roster.members.contains { $0.id == id || !$0.name.isEmpty }
-  }
-
-  /// Notes how a member answered a hello. True if a majority of the voters began with another state than this member.
-  @discardableResult
-  func note(_ id: NodeID, isFoundedOtherwise: Bool) -> Bool {
-    current.withLock { state in
-      if isFoundedOtherwise { state.foundedOtherwise.insert(id) } else { state.foundedOtherwise.remove(id) }
-      let voters = state.roster.members.filter { !$0.isLearner }
-      return voters.count { state.foundedOtherwise.contains($0.id) } > voters.count / 2
-    }
   }
 
   func isRemoved(_ id: NodeID) -> Bool { current.withLock { $0.roster.removed.contains(id) } }

@@ -6,7 +6,8 @@ import Replica
 //
 // A connection carries messages one way, from the member that dialled to the one that accepted, so that a
 // stalled reader delays one direction only. The dialler opens with a hello; the acceptor answers with one
-// status byte and, unless that is zero, a length-prefixed reason, and closes. Then come frames:
+// status byte and, unless that is zero, a length-prefixed reason, and closes. Both show their `MemberStanding`, unless
+// one is of an earlier release. Then come frames:
 //
 //     u32 length of the body | u32 CRC-32C of the body | body: one `PeerMessage`
 //
@@ -19,6 +20,8 @@ package struct PeerHello: Equatable, Sendable {
   static let version: UInt16 = 2
   /// Between the founders of a restored cluster: it ends with their `FoundingMark`.
   static let versionWithMark: UInt16 = 3
+  /// It ends with the mark, or zero, and the caller's `MemberStanding`.
+  static let versionWithStanding: UInt16 = 4
   /// All that earlier releases know, which refuse any other. It doesn't say where the caller listens.
   static let versionWithoutURLs: UInt16 = 1
   static let size = 8 + 2 + 8 + 8 + 8
@@ -30,9 +33,12 @@ package struct PeerHello: Equatable, Sendable {
   var urls: [String] = []
   /// The hash of the caller's `FoundingMark`; zero for none.
   var founding: UInt64 = 0
+  var standing: MemberStanding?
 
-  package init(cluster: UInt64, from: NodeID, to: NodeID, urls: [String] = [], founding: UInt64 = 0) {
-    self.founding = founding
+  package init(
+    cluster: UInt64, from: NodeID, to: NodeID, urls: [String] = [], founding: UInt64 = 0, standing: MemberStanding? = nil
+  ) {
+    (self.founding, self.standing) = (founding, standing)
     self.cluster = cluster
     self.from = from
     self.to = to
@@ -43,9 +49,17 @@ package struct PeerHello: Equatable, Sendable {
   static let inquiry = PeerHello(cluster: 0, from: NodeID(0), to: NodeID(0))
   var isInquiry: Bool { self == PeerHello.inquiry }
 
+  /// Whether the caller names no member, and only asks for the standing of whoever answers.
+  var isProbe: Bool { to == NodeID(0) && standing != nil }
+
+  private var neededVersion: UInt16 {
+    if standing != nil { return Self.versionWithStanding }
+    return founding != 0 ? Self.versionWithMark : urls.isEmpty ? Self.versionWithoutURLs : Self.version
+  }
+
   package func write(into buffer: inout ByteBuffer) {
     buffer.writeBytes(PeerHello.magic)
-    let version = founding != 0 ? Self.versionWithMark : urls.isEmpty ? Self.versionWithoutURLs : Self.version
+    let version: UInt16 = neededVersion
     buffer.writeInteger(version, endianness: .little)
     buffer.writeInteger(cluster, endianness: .little)
     buffer.writeInteger(from.rawValue, endianness: .little)
@@ -54,7 +68,8 @@ package struct PeerHello: Equatable, Sendable {
     let list = urls.joined(separator: ",")
     buffer.writeInteger(UInt32(list.utf8.count), endianness: .little)
     buffer.writeString(list)
-    if founding != 0 { buffer.writeInteger(founding, endianness: .little) }
+    if version >= Self.versionWithMark { buffer.writeInteger(founding, endianness: .little) }
+    if let standing { buffer.writeField(standing.encoded()) }
   }
 
   /// Whether a connection begins as a request of HTTP/1.1 does: with a method in capitals, none of which scripts use
@@ -80,9 +95,9 @@ package struct PeerHello: Equatable, Sendable {
       let from = buffer.readInteger(endianness: .little, as: UInt64.self),
       let to = buffer.readInteger(endianness: .little, as: UInt64.self)
     else { return nil }
-    guard (versionWithoutURLs...versionWithMark).contains(version) else {
+    guard (versionWithoutURLs...versionWithStanding).contains(version) else {
       throw PeerRefusal(
-        .version, "member protocol version \(version), this member speaks 1 to \(versionWithMark)")
+        .version, "member protocol version \(version), this member speaks 1 to \(versionWithStanding)")
     }
     var hello = PeerHello(cluster: cluster, from: NodeID(from), to: NodeID(to))
     if version == versionWithoutURLs { return hello }
@@ -91,12 +106,14 @@ package struct PeerHello: Equatable, Sendable {
       throw PeerRefusal(.notAPeer, "a handshake with \(length) bytes of peer URLs, over the limit")
     }
     guard let length, let list = buffer.readString(length: Int(length)),
-      let founding = version == versionWithMark ? buffer.readInteger(endianness: .little, as: UInt64.self) : 0
+      let founding = version >= versionWithMark ? buffer.readInteger(endianness: .little, as: UInt64.self) : 0,
+      let standing = version == versionWithStanding ? buffer.readField() : []
     else {
       buffer.moveReaderIndex(to: start)
       return nil
     }
     hello.founding = founding
+    if version == versionWithStanding { hello.standing = try MemberStanding(field: standing) }
     hello.urls = list.split(separator: ",").map(String.init)
     return hello
   }
@@ -112,6 +129,7 @@ package struct PeerRefusal: Error, Equatable, CustomStringConvertible {
     case unknownMember = 5
     case removedMember = 6
     case foreignFounding = 7
+    case foreignHistory = 8
   }
   var code: Code
   var reason: String
@@ -120,6 +138,58 @@ package struct PeerRefusal: Error, Equatable, CustomStringConvertible {
     self.reason = reason
   }
   package var description: String { reason }
+}
+
+/// An acceptor's answer to a hello.
+struct PeerAnswer: Equatable {
+  /// Zero accepts. Other values are a `PeerRefusal.Code`, also of later releases.
+  var status: UInt8 = 0
+  var reason: String = ""
+  /// Nil unless the hello had one, and could be read.
+  var standing: MemberStanding?
+
+  var code: PeerRefusal.Code? { PeerRefusal.Code(rawValue: status) }
+
+  func write(into buffer: inout ByteBuffer) {
+    buffer.writeInteger(status)
+    if status != 0 { buffer.writeField(Array(reason.utf8.prefix(Limits.reasonBytes))) }
+    if let standing { buffer.writeField(standing.encoded()) }
+  }
+
+  /// Nil while bytes are missing.
+  static func read(_ bytes: ByteBuffer, to hello: PeerHello) throws(PeerRefusal) -> PeerAnswer? {
+    var buffer: ByteBuffer = bytes
+    guard let status = buffer.readInteger(as: UInt8.self), let reason = status == 0 ? [] : buffer.readField() else {
+      return nil
+    }
+    var answer: PeerAnswer = PeerAnswer(status: status, reason: String(decoding: reason, as: UTF8.self))
+    guard hello.standing != nil, answer.code != .notAPeer, answer.code != .version else { return answer }
+    guard let standing = buffer.readField() else { return nil }
+    answer.standing = try MemberStanding(field: standing)
+    return answer
+  }
+}
+
+extension ByteBuffer {
+  /// Writes a u16 length and the bytes.
+  fileprivate mutating func writeField(_ bytes: [UInt8]) {
+    writeInteger(UInt16(bytes.count), endianness: .little)
+    writeBytes(bytes)
+  }
+
+  /// Nil while bytes are missing.
+  fileprivate mutating func readField() -> [UInt8]? {
+    readInteger(endianness: .little, as: UInt16.self).flatMap { readBytes(length: Int($0)) }
+  }
+}
+
+extension MemberStanding {
+  fileprivate init(field: [UInt8]) throws(PeerRefusal) {
+    guard let standing = try? field.withUnsafeBytes({ try MemberStanding(decoding: $0) }) else {
+      throw PeerRefusal(.notAPeer, "a handshake with a malformed history")
+    }
+    self = standing
+  }
 }
 
 /// Frames around peer messages.
@@ -211,6 +281,8 @@ enum Limits {
   static let removedGrace = TimeAmount.seconds(2)
   /// Bytes of a caller's peer URLs: a few dozen each.
   static let urlBytes: UInt32 = 8 << 10
+  /// Bytes of the reason for a refusal.
+  static let reasonBytes: Int = 1024
   /// Callers that this member doesn't know yet and answers nevertheless: more than a cluster has members.
   static let introducedMembers = 64
   /// Bytes of an answer about the members: some hundred for each of a few dozen.

@@ -70,6 +70,20 @@ public enum PeerInquiry {
     return position
   }
 
+  /// Shows a member a standing, and returns its own; nil if it is down, or runs a release that has none.
+  public static func standing(
+    at url: String, showing own: MemberStanding, security: PeerNetwork.Security?, timeout: Duration
+  ) async -> MemberStanding? {
+    let hello: PeerHello = PeerHello(
+      cluster: own.identity.cluster, from: own.identity.member, to: NodeID(0), standing: own)
+    var request: ByteBuffer = ByteBuffer()
+    hello.write(into: &request)
+    guard let address = PeerAddress(url),
+      let answer = try? await exchange(request, with: address, security, within: .init(timeout))
+    else { return nil }
+    return try? PeerAnswer.read(ByteBuffer(bytes: answer), to: hello)?.standing
+  }
+
   /// Asks a member where its log ends; nil if it is down, is being repaired, or runs a release that doesn't say.
   public static func logEnd(at url: String, security: PeerNetwork.Security?) async -> LogReport? {
     guard let address = PeerAddress(url) else { return nil }
@@ -104,7 +118,7 @@ public enum PeerInquiry {
     let promise = group.any().makePromise(of: [UInt8].self)
     do {
       let channel = try await ClientBootstrap(group: group)
-        .connectTimeout(Limits.connectTimeout)
+        .connectTimeout(min(Limits.connectTimeout, timeout))
         .channelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {
             _ = try security?.dialled(channel, address.host, address.port, address.isSecured)

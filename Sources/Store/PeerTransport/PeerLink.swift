@@ -17,6 +17,13 @@ final class PeerLink: @unchecked Sendable {
     case stopped
   }
 
+  /// What a hello says. Earlier releases refuse one that says more than they know.
+  private enum Greeting {
+    case whole
+    case withoutStanding
+    case withoutURLs
+  }
+
   let id: NodeID
   /// The same connection, for threads other than the event loop's.
   let outlet: PeerOutlet
@@ -45,8 +52,8 @@ final class PeerLink: @unchecked Sendable {
   private var sharesSocket: Bool = false
   /// A duplicate of the socket that is being greeted, for the outlet; owned here until then.
   private var duplicateDescriptor: Int32?
-  /// Whether the member is of an earlier release, which must not be told where this one listens.
-  private var isOfEarlierRelease = false
+  private var greeting: Greeting = .whole
+  private var isRedialling: Bool = false
   /// The last failure that was logged, so that a member that stays down is mentioned once.
   private var loggedFailure: String?
   /// When an address that leaves hellos unanswered may next be asked what it is.
@@ -132,7 +139,7 @@ final class PeerLink: @unchecked Sendable {
 
   /// Dials, unless that has been done. A member that just called can be reached: no need to wait any longer.
   func connect() {
-    guard case .idle = state else { return }
+    guard case .idle = state, !isRedialling else { return }
     state = .connecting
     let bound = NIOLoopBound(self, eventLoop: loop)
     let address = address
@@ -164,7 +171,8 @@ final class PeerLink: @unchecked Sendable {
     let bound = NIOLoopBound(self, eventLoop: loop)
     let hello = PeerHello(
       cluster: settings.cluster, from: settings.member, to: id,
-      urls: isOfEarlierRelease ? [] : directory.urls(of: settings.member), founding: foundingMark)
+      urls: greeting == .withoutURLs ? [] : directory.urls(of: settings.member), founding: foundingMark,
+      standing: greeting == .whole ? settings.histories?.with { $0.standing(for: id) } : nil)
     let duplicate = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
     duplicateDescriptor = duplicate >= 0 ? duplicate : nil
     let security = settings.security
@@ -194,8 +202,13 @@ final class PeerLink: @unchecked Sendable {
 
   private func handle(_ event: PeerDialler.Event, on channel: any Channel) {
     switch event {
-    case .accepted:
+    case .answered(let answer) where answer.status == 0:
       guard case .connecting = state else {
+        channel.close(promise: nil)
+        return
+      }
+      if case .refused(let reason) = meet(answer) {
+        failed("refused: \(reason)")
         channel.close(promise: nil)
         return
       }
@@ -206,7 +219,6 @@ final class PeerLink: @unchecked Sendable {
       retryDelay = Limits.shortestRetry
       handshakeTimeout = Limits.connectTimeout
       loggedFailure = nil
-      directory.note(id, isFoundedOtherwise: false)
       meter.connected(true)
       sampling = loop.scheduleRepeatedTask(
         initialDelay: Limits.roundTripInterval, delay: Limits.roundTripInterval
@@ -216,24 +228,12 @@ final class PeerLink: @unchecked Sendable {
       // Start scripts wait for etcd's words, here and at a refusal.
       let words: String = "established TCP streaming connection with remote peer"
       log.info("connected to peer: \(words)", metadata: ["msg": "\(words)", "peer": "\(id)", "address": "\(address)"])
-    case .refused(PeerRefusal.Code.foreignFounding.rawValue, let reason):
-      refusedAsForeign(reason)
-    case .refused(PeerRefusal.Code.version.rawValue, _) where foundingMark != 0:
-      refusedAsForeign("the peer runs an earlier release, and can't show that it was restored from the same snapshot")
-    case .refused(PeerRefusal.Code.version.rawValue, let reason) where !isOfEarlierRelease:
-      isOfEarlierRelease = true
-      loggedFailure = "refused: \(reason)"  // Nothing to log unless it refuses the next hello, too.
-      failed("refused: \(reason)")
-    case .refused(let code, let reason):
-      if code == PeerRefusal.Code.foreignCluster.rawValue, loggedFailure != "refused: \(reason)" {
-        log.warning(
-          "a peer is in another cluster: {error}", metadata: ["peer": "\(id)", "error": "cluster ID mismatch"])
-      }
-      failed("refused: \(reason)")
-      if code == PeerRefusal.Code.removedMember.rawValue { receiver?.removedFromCluster() }
+    case .answered(let answer): refused(with: answer)
+    case .closed where isRedialling:
+      isRedialling = false
+      connect()
     case .closed:
       let wasOpen = if case .open = state { true } else { false }
-      if wasOpen { isOfEarlierRelease = false }  // It may come back upgraded.
       if case .connecting = state {
         handshakeTimeout = min(handshakeTimeout * 2, Limits.longestHandshake)
         diagnose()
@@ -255,9 +255,40 @@ final class PeerLink: @unchecked Sendable {
     }
   }
 
-  private func refusedAsForeign(_ reason: String) {
-    failed("refused: \(reason)")
-    if directory.note(id, isFoundedOtherwise: true) { settings.onForeignFounding() }
+  private func meet(_ answer: PeerAnswer) -> HistoryGuard.Admission {
+    let meeting: HistoryGuard.Meeting = HistoryGuard.Meeting(
+      peer: id, standing: answer.standing, isDialled: true,
+      isAddressed: answer.code != .foreignCluster && answer.code != .wrongMember,
+      isFoundedOtherwise: answer.code == .foreignFounding)
+    return settings.histories?.meet(meeting) ?? .admitted
+  }
+
+  private func refused(with answer: PeerAnswer) {
+    var answer: PeerAnswer = answer
+    if answer.code == .version {
+      if greeting == .whole, settings.histories != nil { return redial(saying: .withoutStanding) }
+      if greeting != .withoutURLs, foundingMark == 0 { return redial(saying: .withoutURLs) }
+      if foundingMark != 0 {
+        answer.status = PeerRefusal.Code.foreignFounding.rawValue
+        answer.reason = "the peer runs an earlier release, and can't show that it was restored from the same snapshot"
+      }
+    }
+    if answer.code == .foreignCluster, loggedFailure != "refused: \(answer.reason)" {
+      log.warning("a peer is in another cluster: {error}", metadata: ["peer": "\(id)", "error": "cluster ID mismatch"])
+    }
+    let isAdmitted: Bool = meet(answer) == .admitted
+    failed("refused: \(answer.reason)")
+    guard answer.code == .removedMember, isAdmitted,
+      settings.histories?.with({ [answer] in $0.believesRemoval(from: answer.standing) }) ?? true
+    else { return }
+    receiver?.removedFromCluster()
+  }
+
+  /// Dials again once the refused connection has closed.
+  private func redial(saying greeting: Greeting) {
+    guard case .connecting = state else { return }
+    dropDuplicate()
+    (state, self.greeting, isRedialling) = (.idle, greeting, true)
   }
 
   private func dropDuplicate() {
@@ -267,6 +298,7 @@ final class PeerLink: @unchecked Sendable {
 
   private func ended() {
     meter.connected(false)
+    settings.histories?.with { $0.connectionEnded(to: id) }
     sampling?.cancel()
     sampling = nil
   }
@@ -279,6 +311,8 @@ final class PeerLink: @unchecked Sendable {
     case .stopped, .idle: return
     case .connecting, .open: state = .idle
     }
+    // The peer may come back upgraded, and must then see this member's history.
+    greeting = .whole
     if loggedFailure != reason {
       loggedFailure = reason
       log.warning(
@@ -299,8 +333,7 @@ final class PeerLink: @unchecked Sendable {
 final class PeerDialler: ChannelInboundHandler {
   typealias InboundIn = ByteBuffer
   enum Event {
-    case accepted
-    case refused(code: UInt8, String)
+    case answered(PeerAnswer)
     case closed
   }
 
@@ -331,20 +364,13 @@ final class PeerDialler: ChannelInboundHandler {
     guard !answered else { return awaitPulse(context) }
     var bytes = unwrapInboundIn(data)
     received.writeBuffer(&bytes)
-    guard let status = received.getInteger(at: received.readerIndex, as: UInt8.self) else { return }
-    if status == 0 {
+    do {
+      guard let answer = try PeerAnswer.read(received, to: hello) else { return }
       answered = true
       timeout?.cancel()
-      report(.accepted)
-      return
-    }
-    guard
-      let length = received.getInteger(
-        at: received.readerIndex + 1, endianness: .little, as: UInt16.self),
-      let reason = received.getString(at: received.readerIndex + 3, length: Int(length))
-    else { return }
-    answered = true
-    report(.refused(code: status, reason))
+      report(.answered(answer))
+      if answer.status == 0 { return }
+    } catch {}
     context.close(promise: nil)
   }
 
@@ -362,201 +388,6 @@ final class PeerDialler: ChannelInboundHandler {
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
-    context.close(promise: nil)
-  }
-}
-
-/// The accepting end: checks the hello, then reads, and writes nothing but its pulse.
-final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
-  typealias InboundIn = ByteBuffer
-  typealias InboundOut = ByteBuffer
-  typealias OutboundOut = ByteBuffer
-
-  private let settings: PeerNetwork.Settings
-  private let directory: PeerDirectory
-  private let receiver: any PeerReceiver
-  private let meter: @Sendable (NodeID) -> PeerMeter
-  private let plainHTTP: (@Sendable (any Channel) throws -> Void)?
-  private let log: Logger
-  /// Called when a caller was let in.
-  private let accepted: (NodeID) -> Void
-  private var received: ByteBuffer?
-  private var peer: NodeID?
-  private var messages: [PeerMessage] = []
-  private lazy var receivedSnapshots: SnapshotProgressLog = SnapshotProgressLog(.receiving, log: log)
-  private var pulse: RepeatedTask?
-  /// Whoever connects and says nothing would otherwise hold a descriptor for good.
-  private var greeting: Scheduled<Void>?
-
-  init(
-    settings: PeerNetwork.Settings, directory: PeerDirectory, receiver: any PeerReceiver,
-    meter: @escaping @Sendable (NodeID) -> PeerMeter,
-    plainHTTP: (@Sendable (any Channel) throws -> Void)?, log: Logger,
-    accepted: @escaping (NodeID) -> Void
-  ) {
-    self.meter = meter
-    self.plainHTTP = plainHTTP
-    self.accepted = accepted
-    self.settings = settings
-    self.directory = directory
-    self.receiver = receiver
-    self.log = log
-  }
-
-  func handlerAdded(context: ChannelHandlerContext) {
-    greeting = context.eventLoop.assumeIsolated().scheduleTask(in: Limits.greetingTimeout) {
-      context.close(promise: nil)
-    }
-  }
-
-  func handlerRemoved(context: ChannelHandlerContext) { greeting?.cancel() }
-
-  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-    var bytes = unwrapInboundIn(data)
-    if let peer { meter(peer).received(bytes.readableBytes) }
-    if received == nil {
-      received = bytes
-    } else {
-      received!.writeBuffer(&bytes)
-    }
-    do {
-      if peer == nil {
-        if let plainHTTP, PeerHello.isHTTP(received!) { return try handOver(context, to: plainHTTP) }
-        guard let hello = try PeerHello.read(from: &received!) else { return }
-        if hello.isInquiry { return answerInquiry(context) }
-        try check(hello)
-        peer = hello.from
-        greeting?.cancel()
-        var answer = context.channel.allocator.buffer(capacity: 1)
-        answer.writeInteger(UInt8(0))
-        context.writeAndFlush(wrapOutboundOut(answer), promise: nil)
-        startPulse(context)
-        accepted(hello.from)
-      }
-      while let message = try PeerFrame.read(from: &received!) {
-        if case .snapshotChunk(let chunk) = message, let peer { receivedSnapshots.note(chunk, peer: peer) }
-        messages.append(message)
-      }
-      if received!.readableBytes == 0 {
-        received = nil
-      } else {
-        received!.discardReadBytes()
-        PeerFrame.makeRoom(in: &received!)
-      }
-    } catch let refusal as PeerRefusal {
-      refuse(refusal, context: context)
-    } catch {
-      log.error(
-        "malformed message from a peer; closing the connection",
-        metadata: ["peer": "\(peer.map(\.description) ?? "unknown")", "error": "\(error)"])
-      context.close(promise: nil)
-    }
-  }
-
-  func channelReadComplete(context: ChannelHandlerContext) {
-    guard let peer, !messages.isEmpty else { return }
-    guard !directory.isRemoved(peer) else {
-      messages = []
-      context.close(promise: nil)
-      return
-    }
-    receiver.receive(messages, from: peer)
-    messages.removeAll(keepingCapacity: true)
-  }
-
-  func errorCaught(context: ChannelHandlerContext, error: any Error) {
-    context.close(promise: nil)
-  }
-
-  func channelInactive(context: ChannelHandlerContext) { pulse?.cancel() }
-
-  private func startPulse(_ context: ChannelHandlerContext) {
-    let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-    pulse = context.eventLoop.scheduleRepeatedTask(
-      initialDelay: Limits.pulseInterval, delay: Limits.pulseInterval
-    ) { _ in
-      let (handler, context) = bound.value
-      context.writeAndFlush(handler.wrapOutboundOut(ByteBuffer(bytes: [0])), promise: nil)
-    }
-  }
-
-  private func check(_ hello: PeerHello) throws(PeerRefusal) {
-    guard hello.cluster == settings.cluster else {
-      throw PeerRefusal(
-        .foreignCluster,
-        "cluster ID mismatch: the caller is in cluster \(String(hello.cluster, radix: 16)), this "
-          + "member in \(String(settings.cluster, radix: 16)); check --initial-cluster and "
-          + "--initial-cluster-token, or whether the data directory belongs to another cluster")
-    }
-    guard hello.to == settings.member else {
-      throw PeerRefusal(
-        .wrongMember,
-        "ignored streaming request; ID mismatch: this is member \(settings.member), not \(hello.to); check the peer URLs"
-      )
-    }
-    guard !directory.isRemoved(hello.from) else {
-      throw PeerRefusal(
-        .removedMember, "member \(hello.from) has been removed from this cluster")
-    }
-    guard directory.sharesFounding(hello.from, shown: hello.founding, own: settings.founding) else {
-      throw PeerRefusal(
-        .foreignFounding,
-        "members \(hello.from) and \(settings.member) began with different states: only one of them was restored "
-          + "from a snapshot, or they used different snapshots")
-    }
-    if directory.isMember(hello.from) {
-      // One of an earlier release doesn't say.
-      if !hello.urls.isEmpty { _ = directory.introduce(hello.from, urls: hello.urls) }
-      return
-    }
-    guard directory.introduce(hello.from, urls: hello.urls) else {
-      throw PeerRefusal(.unknownMember, "member \(hello.from) is not in this cluster")
-    }
-    log.info(
-      "accepting a peer that is not in the member list yet",
-      metadata: ["peer": "\(hello.from)", "address": "\(hello.urls.joined(separator: ","))"])
-  }
-
-  /// The caller is no member: this handler leaves the connection to others.
-  private func handOver(
-    _ context: ChannelHandlerContext, to plainHTTP: @Sendable (any Channel) throws -> Void
-  ) throws {
-    guard let bytes = received else { return }
-    received = nil
-    try plainHTTP(context.channel)
-    context.fireChannelRead(wrapInboundOut(bytes))
-    context.pipeline.syncOperations.removeHandler(self, promise: nil)
-  }
-
-  /// Tells a member that is about to join who there is, and hangs up.
-  private func answerInquiry(_ context: ChannelHandlerContext) {
-    received?.clear()
-    let roster = directory.roster.encode()
-    var answer = context.channel.allocator.buffer(capacity: 13 + roster.count)
-    answer.writeInteger(UInt8(0))
-    answer.writeInteger(settings.cluster, endianness: .little)
-    answer.writeInteger(UInt32(roster.count), endianness: .little)
-    answer.writeBytes(roster)
-    let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
-    context.writeAndFlush(wrapOutboundOut(answer)).whenComplete { _ in
-      bound.value.close(promise: nil)
-    }
-  }
-
-  private func refuse(_ refusal: PeerRefusal, context: ChannelHandlerContext) {
-    log.error(
-      "refused a peer connection",
-      metadata: [
-        "msg": "rejected connection on peer endpoint",
-        "remote": context.channel.remoteAddress.map { .stringConvertible($0) } ?? "unknown",
-        "reason": "\(refusal)",
-      ])
-    var answer = context.channel.allocator.buffer(capacity: 64)
-    answer.writeInteger(refusal.code.rawValue)
-    let reason = Array(refusal.reason.utf8.prefix(1024))
-    answer.writeInteger(UInt16(reason.count), endianness: .little)
-    answer.writeBytes(reason)
-    context.writeAndFlush(wrapOutboundOut(answer), promise: nil)
     context.close(promise: nil)
   }
 }

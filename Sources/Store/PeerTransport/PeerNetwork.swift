@@ -54,8 +54,8 @@ public final class PeerNetwork: PeerSender {
     public var admission: Admission?
     /// Nil unless this member is a founder of a restored cluster.
     public var founding: FoundingMark?
-    /// Called when a majority of the voters has refused this member because they began with another state.
-    public var onForeignFounding: @Sendable () -> Void = {}
+    /// Nil admits peers of any history, and shows them none.
+    public var histories: PeerHistories?
     public init(
       cluster: UInt64, member: NodeID, listen: [(host: String, port: Int)], roster: ClusterRoster,
       security: Security? = nil
@@ -65,6 +65,19 @@ public final class PeerNetwork: PeerSender {
       self.member = member
       self.listen = listen
       self.roster = roster
+    }
+
+    /// Sets up an accepted connection: TLS, then the caller's handlers, then the check of a caller in the clear.
+    func secure(_ channel: any Channel, at address: (host: String, port: Int), then addHandlers: () throws -> Void)
+      -> EventLoopFuture<Void>
+    {
+      channel.eventLoop.makeCompletedFuture {
+        let isEncrypted: Bool = try security?.accepted(channel, address.host, address.port) == true
+        try addHandlers()
+        return isEncrypted ? nil : admission
+      }.flatMap { (admission: Admission?) in
+        admission?.accepted(channel) ?? channel.eventLoop.makeSucceededVoidFuture()
+      }
     }
   }
 
@@ -117,14 +130,18 @@ public final class PeerNetwork: PeerSender {
 
   /// Opens the listening sockets and starts dialling.
   ///
-  /// - Parameter plainHTTP: adds what answers a caller that speaks HTTP/1.1 to its connection's pipeline.
+  /// - Parameters:
+  ///   - status: returns the member's status, for `Settings.histories`.
+  ///   - plainHTTP: adds what answers a caller that speaks HTTP/1.1 to its connection's pipeline.
   /// - Throws: an error that names the address, if it can't be bound.
   public func start(
-    receiver: any PeerReceiver, plainHTTP: (@Sendable (any Channel) throws -> Void)? = nil
+    receiver: any PeerReceiver, status: @escaping @Sendable () -> ReplicaStatus? = { nil },
+    plainHTTP: (@Sendable (any Channel) throws -> Void)? = nil
   ) async throws {
     let settings = settings
     let directory = directory
     let log = log
+    settings.histories?.observe { status().map { ($0, directory.roster) } }
     for address in settings.listen {
       let bootstrap = ServerBootstrap(group: loop, childGroup: group)
         .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -134,16 +151,12 @@ public final class PeerNetwork: PeerSender {
           value: AdaptiveRecvByteBufferAllocator(minimum: 16 << 10, initial: 16 << 10, maximum: Limits.writeBytes)
         )
         .childChannelInitializer { channel in
-          channel.eventLoop.makeCompletedFuture {
-            let isEncrypted = try settings.security?.accepted(channel, address.host, address.port) == true
+          settings.secure(channel, at: address) {
             try channel.pipeline.syncOperations.addHandler(
               PeerAcceptor(
                 settings: settings, directory: directory, receiver: receiver,
                 meter: { [self] in meter(of: $0) }, plainHTTP: plainHTTP, log: log
               ) { [weak self] in self?.answer($0) })
-            return isEncrypted ? nil : settings.admission
-          }.flatMap { (admission: Admission?) in
-            admission?.accepted(channel) ?? channel.eventLoop.makeSucceededVoidFuture()
           }
         }
       do {
@@ -177,7 +190,9 @@ public final class PeerNetwork: PeerSender {
   private func adopt(_ roster: ClusterRoster) {
     guard let receiver = peers.value.receiver else { return }
     var kept: [PeerLink] = []
-    for member in roster.members where member.id != settings.member {
+    // Replaying the log brings back the members of the history that this one was forked from.
+    let leftBehind: [NodeID] = settings.histories?.with { $0.history.leftBehind } ?? []
+    for member in roster.members where member.id != settings.member && !leftBehind.contains(member.id) {
       let addresses = member.peerURLs.compactMap(PeerAddress.init)
       if addresses.isEmpty { continue }
       if let link = peers.value.links.first(where: { $0.id == member.id }) {

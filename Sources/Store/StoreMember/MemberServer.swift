@@ -34,6 +34,7 @@ public struct MemberServer {
     self.configuration.replica.name = configuration.name
     self.configuration.replica.clientURLs = configuration.advertisedClients
     self.configuration.replica.keepsLogForArchive = configuration.archive != nil
+    self.configuration.replica.waitsForUnstartedMembers = false
     self.log = log
   }
 
@@ -73,13 +74,15 @@ public struct MemberServer {
       data: configuration.dataDirectory, given: configuration.logDirectory)
     let tls = try StoreTLS(configuration, log: log)
     let repair: SelfRepair = SelfRepair(configuration, security: tls.peerSecurity, log: log)
+    let storeGuard = StoreGuard(configuration.security, log: log)
+    let historyStart: HistoryStart = HistoryStart(repair)
+    try historyStart.checkStandDown()
     let identity: ClusterIdentity
     let disk: ReplicaDisk
+    let clusterHistory: ClusterHistory
     var recovered: RecoveredReplica
-    (identity, (recovered, disk)) = try await repair.repairingIfNeeded {
-      let origin = try await StoreOrigin.find(for: configuration, security: tls.peerSecurity)
-      return (origin.identity, try open(origin))
-    }
+    (identity, clusterHistory, recovered, disk) = try await recover(historyStart, admission: storeGuard?.peerAdmission)
+    configuration.replica.historyID = clusterHistory.id == 0 ? .random(in: 1 ... .max) : clusterHistory.id
     let history: RepairHistory = repair.history
     disk.onDamage = { [log] in
       do { try history.keep($0) } catch {
@@ -87,29 +90,17 @@ public struct MemberServer {
       }
     }
     let founding = try foundingMark(of: identity.member)
-    if !recovered.isNew, let refusal = configuration.replica.levels.refusal(of: recovered.level) {
-      throw StartFailure("\(refusal)")
-    }
-    if configuration.forcesNewCluster, !recovered.isNew {
-      try leaveOthersBehind(&recovered, identity, disk)
-    }
     let move = try StoreMove(configuration, isNew: recovered.isNew, log: log)
     // A new store's archive should have its first write. The first writes of `martlet up` are its own.
     let waitsForArchive: Bool =
       recovered.isNew && !configuration.joinsExisting && configuration.archive?.attachments == nil
     let roster = recovered.roster
-    guard !roster.removed.contains(identity.member) else {
-      throw StartFailure(cause: ReplicaFailure.removed)
-    }
-    if let warning = try StoreOrigin.checkOwner(identity.member, among: roster.members, configuration) {
-      log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
-    }
     log.info(
       recovered.isNew ? "starting a new member" : "starting from the data directory",
       metadata: [
         "name": "\(configuration.name)", "member": "\(identity.member)",
         "cluster": "\(String(identity.cluster, radix: 16))",
-        "data-dir": "\(configuration.dataDirectory)",
+        "data-dir": "\(configuration.dataDirectory)", "history": "\(clusterHistory.id.historyText)",
         "snapshot": "\(recovered.snapshotIndex)", "log-entries": "\(recovered.logEntries)",
         "memory-budget": "\(configuration.memory.budget?.bytes ?? 0)",
         "memory-budget-from": "\(configuration.memory.source)", "cores": "\(configuration.threads.cores)",
@@ -123,14 +114,17 @@ public struct MemberServer {
 
     let threads: ThreadPlan = configuration.threads
     let group = MultiThreadedEventLoopGroup(numberOfThreads: threads.clientLoops)
-    let storeGuard = StoreGuard(configuration.security, log: log)
     var peerSettings = PeerNetwork.Settings(
       cluster: identity.cluster, member: identity.member, listen: configuration.listenPeers.map { ($0.host, $0.port) },
       roster: roster, security: tls.peerSecurity)
     peerSettings.admission = storeGuard?.peerAdmission
     peerSettings.founding = founding
     let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
-    peerSettings.onForeignFounding = { failed.continuation.yield(MemberServer.foreignFounding) }
+    let histories: PeerHistories = PeerHistories(
+      HistoryGuard(
+        identity, history: clusterHistory, roster: roster, hasEmptyLog: recovered.hasEmptyLog,
+        electionTimeout: configuration.replica.electionTimeout))
+    peerSettings.histories = histories
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
       log: log)
@@ -154,7 +148,9 @@ public struct MemberServer {
       tokens: LoginTokens(lifetime: configuration.security.tokenLifetime), releaseMemory: Allocator.release,
       onWarning: log.warn,
       onFailure: { failed.continuation.yield($0) })
-    try await network.start(receiver: replica, plainHTTP: { try PeerEndpoints.install(on: $0, replica, log: log) })
+    try await network.start(
+      receiver: replica, status: { [weak replica] in replica?.status },
+      plainHTTP: { try PeerEndpoints.install(on: $0, replica, log: log) })
 
     var settings = EtcdServerSettings()
     // The log, snapshots and other members need files, too, whatever clients do. The reserve is etcd's, and three
@@ -187,6 +183,7 @@ public struct MemberServer {
       BackupStatus.addMetrics(of: directory, to: &$0)
       ArchiveStatus.addMetrics(of: directory, to: &$0)
       history.addMetrics(to: &$0)
+      histories.addMetrics(to: &$0)
     }
     let server = try await EtcdListener(
       front: replica, settings: settings, group: group, logger: log, isServing: false)
@@ -232,7 +229,11 @@ public struct MemberServer {
     let hold: Task<Void, Never> = Task { [settings = configuration.replica, directory = configuration.dataDirectory] in
       await UpgradeHold.run(for: replica, settings, directory: directory, log: log)
     }
+    let keeper: Task<Void, Never> = Task {
+      await HistoryKeeper(histories, replica: replica, start: historyStart) { failed.continuation.yield($0) }.run()
+    }
     let failure = await waitForEnd(failed.stream, or: stop)
+    keeper.cancel()
     hold.cancel()
     meter.cancel()
     backups.cancel()
@@ -252,6 +253,7 @@ public struct MemberServer {
     await network.stop()
     replica.stop()
     await backups.value
+    await keeper.value
     if let damage = failure?.firstCause(PersistenceError.self), damage.isDamage, repair.refusal == nil,
       (try? history.keep(damage)) != nil
     {
@@ -294,16 +296,42 @@ public struct MemberServer {
     }
   }
 
-  private static let foreignFounding: ReplicaFailure = ReplicaFailure(
-    "most members of the cluster began with another state than this one. 'snapshot restore' creates a new "
-      + "cluster: restore every member from the same file, with the same release. To replace this member alone, "
-      + "remove it with 'etcdctl member remove', move its data directory aside and add it again")
-
   private func foundingMark(of member: NodeID) throws -> FoundingMark? {
     do {
       return try FoundingMark.read(from: configuration.dataDirectory, member: member, on: LinuxFileSystem())
     } catch {
       throw StartFailure(cause: error)
+    }
+  }
+
+  /// Opens the member's files, after a repair if they need one, and settles their history.
+  private func recover(_ start: HistoryStart, admission: PeerNetwork.Admission?) async throws -> (
+    ClusterIdentity, ClusterHistory, RecoveredReplica, ReplicaDisk
+  ) {
+    let isOriginal: Bool = LogFingerprint(directory: start.repair.files.log).origin == .original
+    while true {
+      let (origin, disk): (StoreOrigin, ReplicaDisk)
+      var recovered: RecoveredReplica
+      (origin, (recovered, disk)) = try await start.repair.repairingIfNeeded {
+        let origin = try await StoreOrigin.find(for: configuration, security: start.repair.security, admission: admission)
+        return (origin, try open(origin))
+      }
+      try check(recovered, of: origin.identity.member)
+      if let history = try await start.settle(&recovered, of: origin, isOriginal: isOriginal, disk: disk) {
+        return (origin.identity, history, recovered, disk)
+      }
+    }
+  }
+
+  /// Refuses files that this member can't start from, before anything changes them.
+  private func check(_ recovered: RecoveredReplica, of member: NodeID) throws {
+    if !recovered.isNew, let refusal = configuration.replica.levels.refusal(of: recovered.level) {
+      throw StartFailure("\(refusal)")
+    }
+    let roster: ClusterRoster = recovered.roster
+    guard !roster.removed.contains(member) else { throw StartFailure(cause: ReplicaFailure.removed) }
+    if let warning = try StoreOrigin.checkOwner(member, among: roster.members, configuration) {
+      log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
     }
   }
 
@@ -319,21 +347,6 @@ public struct MemberServer {
         onGrowth: Allocator.preferLargePages)
     } catch {
       throw StartFailure(cause: error)
-    }
-  }
-
-  /// `--force-new-cluster`
-  private func leaveOthersBehind(
-    _ recovered: inout RecoveredReplica, _ identity: ClusterIdentity, _ disk: ReplicaDisk
-  ) throws {
-    let removed: [ClusterMember]
-    do { removed = try recovered.standAlone(identity, disk: disk) } catch {
-      throw StartFailure("cannot create a new cluster from this member", cause: error)
-    }
-    for member in removed {
-      log.warning(
-        "removing another member from the cluster (--force-new-cluster)",
-        metadata: ["member": "\(member.id)", "name": "\(member.name)"])
     }
   }
 

@@ -1,3 +1,4 @@
+import Linux
 import PeerTransport
 import Persistence
 import Primitives
@@ -16,7 +17,7 @@ struct StoreOrigin: Sendable {
 
   /// Finds out from the flags, the data directory and, for a newcomer, the running cluster.
   static func find(
-    for given: StoreConfiguration, security: PeerNetwork.Security?
+    for given: StoreConfiguration, security: PeerNetwork.Security?, admission: PeerNetwork.Admission? = nil
   ) async throws -> StoreOrigin {
     var configuration = given
     // The data says who a member is, as in etcd. The flags may name members that left or came since, or where it was then.
@@ -41,6 +42,7 @@ struct StoreOrigin: Sendable {
       members: founders)
     guard configuration.joinsExisting else {
       try await checkIsNew(founded.identity.member, configuration, security)
+      try await checkNobodyCalls(founded, configuration, security, admission)
       return founded
     }
     return try await join(configuration, ownURLs, security)
@@ -61,6 +63,24 @@ struct StoreOrigin: Sendable {
         "member \(own) has already been bootstrapped, but the data directory \(configuration.dataDirectory) is "
           + "empty; remove the member and add it again")
     }
+  }
+
+  /// Refuses to found a cluster alone that has grown since these flags were written.
+  private static func checkNobodyCalls(
+    _ origin: StoreOrigin, _ configuration: StoreConfiguration, _ security: PeerNetwork.Security?,
+    _ admission: PeerNetwork.Admission?
+  ) async throws {
+    // A wiped machine of `martlet up` has a new CA, so no former peer can reach its member.
+    guard origin.members.count == 1, !Supervision.isSupervised else { return }
+    var settings: PeerNetwork.Settings = PeerNetwork.Settings(
+      cluster: origin.identity.cluster, member: origin.identity.member,
+      listen: configuration.listenPeers.map { ($0.host, $0.port) }, roster: ClusterRoster(members: []), security: security)
+    settings.admission = admission
+    guard let (peer, urls) = await FormerPeers.awaitCall(settings) else { return }
+    throw StartFailure(
+      "member \(origin.identity.member) has already been bootstrapped, but the data directory "
+        + "\(configuration.dataDirectory) is empty: its peer \(peer) calls from \(urls.first ?? "an unknown URL"). Remove "
+        + "the member with 'etcdctl member remove', add it again, and start it with --initial-cluster-state existing")
   }
 
   /// Refuses a data directory that belongs to another member of the same cluster. Two processes with one member ID

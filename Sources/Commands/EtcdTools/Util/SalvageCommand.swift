@@ -48,9 +48,17 @@ struct SalvageCommand: ParsableCommand {
       return print("it is intact: there is nothing to salvage")
     }
     print("going on from there loses \(remains.loss)")
-    if !remains.isAlone, remains.verdict != .complete {
-      print("the member then votes as if it had lost nothing, so another member's copy of those entries may go too")
+    let own: NodeID? = files.owner?.member
+    let hadPeers: Bool = files.lastPosition?.members.contains { $0.id != own && !$0.isLearner } ?? false
+    if remains.verdict != .complete, hadPeers || !remains.isAlone {
+      print("at its start, the member gets everything back from a majority of its peers, if one has survived")
+      print(
+        remains.isAlone
+          ? "it waits for that majority, unless it is started with --force-new-cluster"
+          : "otherwise it votes as if it had lost nothing, so another member's copy of those entries may go too")
     }
-    if !dryRun { print("rebuilt the log; its old segments are in \(try files.salvage(remains))") }
+    guard !dryRun else { return }
+    if remains.verdict != .complete { try HistoryFiles(in: dataDir, on: fileSystem).beginSalvage() }
+    print("rebuilt the log; its old segments are in \(try files.salvage(remains))")
   }
 }

@@ -12,7 +12,8 @@ public struct UtilCommand: ParsableCommand {
       "Inspect snapshots, and check or create data directories, without a running member.",
     subcommands: [
       SnapshotTool.self, ImportCommand.self, VerifyCommand.self, DumpLogCommand.self,
-      RepairCommand.self, SalvageCommand.self, UpgradeCommand.self, MoveCommands.self, Defrag.self, Versions.self,
+      RepairCommand.self, SalvageCommand.self, MemberHistoryCommand.self, ReinstateMemberCommand.self,
+      UpgradeCommand.self, MoveCommands.self, Defrag.self, Versions.self,
     ])
 
   /// For scripts that call etcdutl's after a compaction.

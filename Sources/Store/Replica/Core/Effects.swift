@@ -90,7 +90,7 @@ public enum BackgroundTask: Sendable {
   case takeSnapshot(SnapshotTask)
   /// Write this view as a database of etcd's for a client, who is answered with `.exported`. The term is that of the
   /// view's newest entry.
-  case exportSnapshot(StoreView, term: Term, token: UInt64, sink: any ReplySink)
+  case exportSnapshot(StoreView, term: Term, history: UInt64, token: UInt64, sink: any ReplySink)
   /// Read the next piece of a snapshot for a peer.
   case readSnapshot(SnapshotPieceRequest)
   /// Store a piece of a snapshot from the leader; verify the file if it was the last.

@@ -124,6 +124,8 @@ public struct ReplicaCore {
   public internal(set) var lastUpgrade: LogIndex = .zero
   var activity: PeerActivity
   var announcer: MemberAnnouncer
+  /// The index of the initial state, if the member started with nothing else.
+  let emptyLogEnd: LogIndex?
   var quotaAlarm: QuotaAlarm
   /// When the leader next looks at the members that have an alarm, and what they should have by then.
   var absenceCheck: (at: Instant, commit: LogIndex)?
@@ -194,6 +196,7 @@ public struct ReplicaCore {
     lessor = Lessor(firstQueryID: sequenceBase, electionTimeout: settings.electionTimeout)
     activity = PeerActivity(own: identity.member, timeout: settings.electionTimeout)
     announcer = MemberAnnouncer(member: identity.member, settings: settings)
+    emptyLogEnd = recovered.hasEmptyLog ? recovered.snapshotIndex : nil
     quotaAlarm = QuotaAlarm(quota: settings.quotaBytes)
     wal = recovered.wal
     let store = recovered.store
@@ -485,4 +488,10 @@ public struct ReplicaFailure: MessageError, Sendable, CustomStringConvertible {
   public internal(set) var isDivergence: Bool = false
   public var cause: (any Error)?
   public init(_ description: String) { self.description = description }
+
+  public static func divergence(_ description: String) -> ReplicaFailure {
+    var failure: ReplicaFailure = ReplicaFailure(description)
+    failure.isDivergence = true
+    return failure
+  }
 }

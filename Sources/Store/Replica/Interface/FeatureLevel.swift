@@ -26,6 +26,8 @@ import Primitives
 // knowing level 1. A member that has missed what others told (it was of such a release, or got a snapshot from
 // one) hears it again from each of them when there is a new leader, as long as the cluster isn't at their level.
 //
+// A member that has never started holds the level only for a moment (`ReplicaSettings.waitsForUnstartedMembers`).
+//
 // A member that doesn't know the cluster's level must not take part: it would apply entries wrongly. It stops, and
 // says which level it would have to know. So does one that is too new to know the level, before it does anything.
 //
@@ -37,7 +39,7 @@ import Primitives
 // | 4 | what a follower hands to the leader names the term |
 // | 5 | the leader tells followers what is committed once they have it on disk |
 // | 6 | the commands of a move from a running etcd, and its state in snapshots |
-// | 7 | the archive's history id, in the log and in snapshots; the leader's time in batches of commands |
+// | 7 | the history's id, in the log and in snapshots; the leader's time in batches of commands |
 
 /// What the members of a cluster agree on. See the essay above.
 public struct FeatureLevel: RawRepresentable, Hashable, Comparable, Sendable,

@@ -47,7 +47,7 @@ public struct ReplicaStatus: Sendable {
   public var featureLevel = FeatureLevel.first
   /// Which releases the members run, as far as they have told; sorted by member.
   public var releases: [MemberRelease] = []
-  /// The id of the cluster's log in archives; zero if it has none.
+  /// The id of the `ClusterHistory` as of the applied entries; zero if the log has none.
   public var history: UInt64 = 0
   public var counters = Counters()
 

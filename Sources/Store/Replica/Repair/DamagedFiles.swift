@@ -143,9 +143,11 @@ public struct DamagedFiles: Sendable {
   public func keepAside(until barrier: ClusterPosition?) throws(PersistenceError) {
     if let barrier {
       try barrier.write(.repairing, in: data, on: fileSystem)
+      try HistoryFiles(in: data, on: fileSystem).endSalvage()
     } else {
       try ClusterPosition.remove(.repairing, in: data, on: fileSystem)
       try ClusterPosition.remove(.members, in: data, on: fileSystem)
+      try HistoryFiles(in: data, on: fileSystem).removeAll()
     }
     for path in [RecoveredReplica.note(in: data), note] {
       try fileSystem.perform([.remove(path: path), .syncDirectory(path: data)])

@@ -16,37 +16,35 @@ import Raft
 //     appended:               6 remove b, 7 remove c   voters a
 //
 // Entries that no majority may have had are kept, where etcd drops what its disk doesn't know to be committed: some
-// of them were acknowledged, and nobody is left who could say which. The cluster's id stays, as in etcd; the others,
-// should they come back, are told that they have been removed.
+// of them were acknowledged, and nobody is left who could say which. The cluster's id stays, as in etcd, but a new
+// `ClusterHistory` begins.
 
 extension RecoveredReplica {
-  /// Makes this member the only one of its cluster. Does nothing where it is already. Blocks.
-  ///
-  /// - Returns: the members that were removed.
-  /// - Throws: `PersistenceError` where the log can't be written.
-  public mutating func standAlone(_ identity: ClusterIdentity, disk: ReplicaDisk) throws -> [ClusterMember] {
+  func checkIsWhole() throws {
     guard wal.lastIndex >= raftStart.repairIndex else {
       throw ReplicaFailure("its repair is unfinished, so it lacks acknowledged writes; choose another member")
     }
-    var known = cluster
-    var membership = raftStart.snapshot.membership
-    for entry in raftStart.entries {
-      if let command = ClusterCommand.carried(by: entry) { known.apply(command) }
-      if entry.kind == .membership, let change = try? MembershipEntry.decode(entry.payload) {
-        membership = change.membership
-      }
-    }
+  }
+
+  /// Makes this member the only one of its cluster. Blocks.
+  ///
+  /// - Parameter history: the id of the history that begins. With zero, a member that is alone already stays as it is.
+  /// - Returns: the members that were removed.
+  /// - Throws: `PersistenceError` where the log can't be written.
+  public mutating func standAlone(_ identity: ClusterIdentity, history: UInt64 = 0, disk: ReplicaDisk) throws
+    -> [ClusterMember]
+  {
+    try checkIsWhole()
+    guard history != 0 || !isAlone(identity.member) else { return [] }
+    let known: ClusterState = state().cluster
     let alone = Membership(voters: [identity.member])
     let others = known.members.filter { $0.id != identity.member }
-    guard membership != alone || !others.isEmpty else { return [] }
 
     var contexts = others.map { ClusterCommand.removeMember($0.id).encode() }
     if known.member(identity.member)?.isLearner == true {
       contexts.append(ClusterCommand.promoteMember(identity.member).encode())
     }
-    // The others may have archived entries that this member lacks.
-    if known.history != 0 { contexts.append(ClusterCommand.setHistory(0, replacing: known.history).encode()) }
-    if contexts.isEmpty { contexts = [[]] }
+    contexts.append(ClusterCommand.setHistory(history, replacing: known.history).encode())
     // A term of its own: nobody else has ever been, or voted, in it with this log.
     let term = Term(max(raftStart.hardState.term, wal.lastTerm).rawValue + 1)
     var entries: [Entry] = []

@@ -24,6 +24,8 @@ public struct RecoveredReplica {
   var deletedFolders: [String] = []
   /// Whether the member starts for the first time.
   public var isNew: Bool
+  /// Whether the member has neither voted nor stored anything but its initial state.
+  public var hasEmptyLog: Bool = false
   /// Whether it has lost its files, and has yet to get their content back: see `ClusterPosition`.
   public var isRepairing: Bool { raftStart.repairIndex > .zero }
   /// Whether its log may have lost acknowledged entries at the end: see `RaftCore.doubtTerm`.
@@ -41,10 +43,7 @@ public struct RecoveredReplica {
   /// Some of the log may not be committed, and will be replaced then; but who must be asked whether it is
   /// can't be reached without an address.
   public var roster: ClusterRoster {
-    var known = cluster
-    for entry in raftStart.entries {
-      if let command = ClusterCommand.carried(by: entry) { known.apply(command) }
-    }
+    let known: ClusterState = state().cluster
     // One whose removal is not committed still takes part.
     let missing = cluster.members.filter { known.member($0.id) == nil }
     return ClusterRoster(
@@ -199,6 +198,9 @@ public struct RecoveredReplica {
     (recovered.raftStart.repairIndex, recovered.raftStart.repairTerm) = (repairIndex, barrier?.term)
     (recovered.raftStart.doubtTerm, recovered.droppedTail) = (log.doubtTerm, log.droppedTail)
     recovered.raftStart.isTorn = log.isTorn
+    recovered.hasEmptyLog =
+      barrier == nil && log.entries.isEmpty && log.droppedTail == nil && log.hardState.term <= metadata.term
+      && metadata.index <= SnapshotRestore.firstIndex && metadata.term <= Term(1)
     (recovered.harmlessDamage, recovered.deletedFolders) = (log.harmlessDamage, deletedFolders)
     let disk = ReplicaDisk(
       fileSystem: fileSystem, identity: identity, directory: directory, logDirectory: logDirectory, catalog: catalog,

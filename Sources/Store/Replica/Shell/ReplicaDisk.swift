@@ -12,7 +12,7 @@ public final class ReplicaDisk: @unchecked Sendable {
   // `catalog` and `receiver` are touched by snapshot tasks only, which one thread performs in order.
   let fileSystem: any FileSystem
   let identity: ClusterIdentity
-  private let directory: String
+  let directory: String
   private let logDirectory: String
   private var catalog: SnapshotCatalog
   private var receiver: SnapshotReceiver?
@@ -61,8 +61,8 @@ public final class ReplicaDisk: @unchecked Sendable {
     case .maintenance(let job): return .maintenance(performGently(job))
     case .readLog(let read, let request): return .readLog(read, perform(read.job), request)
     case .takeSnapshot(let task): return .snapshotTaken(take(task))
-    case .exportSnapshot(let view, let term, let token, let sink):
-      return .snapshotExported(export(view, term), token: token, sink: sink)
+    case .exportSnapshot(let view, let term, let history, let token, let sink):
+      return .snapshotExported(export(view, term, history), token: token, sink: sink)
     case .readSnapshot(let request): return .snapshotPiece(request, readPiece(request))
     case .storeSnapshot(let chunk, let peer): return .snapshotStored(store(chunk), from: peer)
     case .verifySnapshot(let summary):
@@ -137,7 +137,7 @@ public final class ReplicaDisk: @unchecked Sendable {
   }
 
   /// Writes a view as a database of etcd's: a file that is no part of the catalogue, and need not be durable.
-  private func export(_ view: StoreView, _ term: Term) -> Result<SnapshotExport, ReplicaFailure> {
+  private func export(_ view: StoreView, _ term: Term, _ history: UInt64) -> Result<SnapshotExport, ReplicaFailure> {
     let directory = catalog.directory + "/export"
     do {
       if exports == 0 {
@@ -150,7 +150,8 @@ public final class ReplicaDisk: @unchecked Sendable {
       exports += 1
       return .success(
         try SnapshotExport(
-          writing: view, term: term, path: "\(directory)/\(exports)", fileSystem: fileSystem, check: checkIsWanted))
+          writing: view, term: term, history: history, path: "\(directory)/\(exports)", fileSystem: fileSystem,
+          check: checkIsWanted))
     } catch {
       return .failure(ReplicaFailure(cause: error))
     }

@@ -65,13 +65,22 @@ enum SnapshotContent {
 
   /// Reads a verified snapshot file only as far as its raft section. Blocks.
   static func metadata(_ reader: SnapshotReader) throws -> SnapshotMetadata {
+    try metadata(decoding: bytes(of: .raft, in: reader))
+  }
+
+  /// Reads a verified snapshot file only as far as its cluster section. Blocks.
+  static func cluster(_ reader: SnapshotReader) throws -> ClusterState {
+    try bytes(of: .cluster, in: reader).withUnsafeBytes { try ClusterState(decoding: $0) }
+  }
+
+  private static func bytes(of section: Section, in reader: SnapshotReader) throws -> [UInt8] {
     var reader: SnapshotReader = reader
-    var raft: [UInt8] = []
+    var content: [UInt8] = []
     while let piece = try reader.next() {
-      if case .section(Section.raft.rawValue, _) = piece { break }
+      if case .section(section.rawValue, _) = piece { break }
     }
-    while case .bytes(let bytes)? = try reader.next() { raft += bytes }
-    return try metadata(decoding: raft)
+    while case .bytes(let bytes)? = try reader.next() { content += bytes }
+    return content
   }
 
   private static func metadata(decoding section: [UInt8]) throws -> SnapshotMetadata {

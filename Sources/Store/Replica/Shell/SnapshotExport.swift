@@ -25,13 +25,13 @@ public final class SnapshotExport: Sendable {
   ///   - check: called before each piece; what it throws ends the writing.
   /// - Throws: `PersistenceError`; nothing is left of the file then.
   init(
-    writing view: StoreView, term: Term, path: String, fileSystem: any FileSystem,
+    writing view: StoreView, term: Term, history: UInt64 = 0, path: String, fileSystem: any FileSystem,
     check: @escaping () throws -> Void
   ) throws {
     var synced: UInt64 = 0
     var pieces: [Piece] = []
     do {
-      bytes = try EtcdBackend.write(view, term: term) { offset, bytes in
+      bytes = try EtcdBackend.write(view, term: term, history: history) { offset, bytes in
         try check()
         pieces.append(
           Piece(offset: offset, count: bytes.count, checksum: CRC32C.checksum(bytes)))

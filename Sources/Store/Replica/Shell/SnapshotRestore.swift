@@ -50,12 +50,21 @@ public enum SnapshotRestore {
       let reader = try SnapshotReader(path: path, clusterID: nil, fileSystem: fileSystem)
       return try SnapshotContent.load(reader, within: memory).store
     }
+    let (backend, size): (EtcdBackend, UInt64) = try backend(at: path, on: fileSystem)
+    return try backend.load(into: StoreRestorer(memory: memory, streamBytes: size)).store
+  }
+
+  /// The id of the history that a snapshot was taken of; zero if the file doesn't say. Blocks.
+  public static func historyID(of path: String, fileSystem: any FileSystem) throws -> UInt64 {
+    guard try isOwnFile(path, fileSystem: fileSystem) else { return try backend(at: path, on: fileSystem).0.history() }
+    return try SnapshotContent.cluster(SnapshotReader(path: path, clusterID: nil, fileSystem: fileSystem)).history
+  }
+
+  private static func backend(at path: String, on fileSystem: any FileSystem) throws -> (EtcdBackend, size: UInt64) {
     guard let size = try fileSystem.size(path) else {
       throw PersistenceError(.missing, "there is no such snapshot", path: path)
     }
-    return try EtcdBackend(size: size) { offset, count in
-      try fileSystem.read(path, at: offset, count: count)
-    }.load(into: StoreRestorer(memory: memory, streamBytes: size)).store
+    return (try EtcdBackend(size: size) { try fileSystem.read(path, at: $0, count: $1) }, size)
   }
 
   /// What a store that is about to found `directory` is built within. The member's first start removes the value files.
@@ -95,18 +104,21 @@ public enum SnapshotRestore {
   ///   - path: a database that a client got of a member, with or without the SHA-256 behind it, or a member's own file.
   ///   - logDirectory: where the log will lie, if not in `wal`.
   ///   - bump: how many revisions are passed over; zero leaves revisions and history as they are.
+  ///   - history: the history that begins, to whose ancestors the snapshot's is added. Give it an id only if all
+  ///     founders get the same one.
   /// - Returns: the revision at which the new cluster begins.
   /// - Throws: what is wrong with the file; `PersistenceError`, `foreign` where the directory holds data already.
   @discardableResult
   public static func restore(
     _ path: String, into directory: String, logDirectory: String? = nil, identity: ClusterIdentity,
     founders: [ClusterMember], bump: Int64, fileSystem: any FileSystem, logSettings: LogSettings = LogSettings(),
-    budget: MemoryBudget? = nil
+    budget: MemoryBudget? = nil, history: ClusterHistory = ClusterHistory(.restore)
   ) throws -> Revision {
     let store = try load(path, within: memory(budget, in: directory, fileSystem: fileSystem), fileSystem: fileSystem)
     return try found(
       store, into: directory, logDirectory: logDirectory, identity: identity,
-      founders: founders, alarms: [], bump: bump, fileSystem: fileSystem, logSettings: logSettings)
+      founders: founders, alarms: [], bump: bump, fileSystem: fileSystem, logSettings: logSettings,
+      history: history.descending(from: historyID(of: path, fileSystem: fileSystem)))
   }
 
   /// Makes the data directory of a founding member of a new cluster that begins with a store's state.
@@ -121,7 +133,7 @@ public enum SnapshotRestore {
   public static func found(
     _ store: Store, into directory: String, logDirectory: String? = nil, identity: ClusterIdentity,
     founders: [ClusterMember], alarms: [Alarm], bump: Int64, fileSystem: any FileSystem,
-    logSettings: LogSettings = LogSettings()
+    logSettings: LogSettings = LogSettings(), history: ClusterHistory = ClusterHistory(.restore)
   ) throws -> Revision {
     try store.beginAnew(bump: bump)
     var cluster = ClusterState(members: founders)
@@ -132,6 +144,7 @@ public enum SnapshotRestore {
     try fileSystem.perform(["", "/wal", "/snap"].map { .createDirectory(path: directory + $0) })
     let view = store.publish()
     try FoundingMark(of: view, founders: founders).write(into: directory, on: fileSystem)
+    try HistoryFiles(in: directory, on: fileSystem).save(history, of: identity)
     _ = try SnapshotContent.write(
       SnapshotTask(
         metadata: SnapshotMetadata(

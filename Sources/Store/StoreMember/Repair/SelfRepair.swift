@@ -5,9 +5,14 @@ import Primitives
 import Replica
 
 /// Prepares a member that can't start from its files to get their content from its peers: see `ClusterPosition`.
-struct SelfRepair {
+struct SelfRepair: Sendable {
   /// No peer could commit a barrier, so 'util repair' would time out as well.
   private struct NoMajority: Error, CustomStringConvertible {
+    let description: String
+  }
+
+  /// Asking this peer again would not help.
+  private struct UnfitPeer: Error, CustomStringConvertible {
     let description: String
   }
 
@@ -151,9 +156,32 @@ struct SelfRepair {
     return known + configuration.otherPeerURLs.filter { !known.contains($0) }
   }
 
+  /// Asks one peer for a barrier. A peer of another history may have this cluster's id, but not this member's data.
+  ///
+  /// - Parameter standing: nil if the files don't identify their member.
+  func barrier(at url: String, as standing: MemberStanding?, timeout: Duration) async throws -> ClusterPosition {
+    let admission: PeerNetwork.Admission? = StoreGuard(configuration.security, log: log)?.peerAdmission
+    guard let barrier = try await PeerInquiry.barrier(at: url, security: security, admission: admission, timeout: timeout)
+    else { throw UnfitPeer(description: "its release is too old") }
+    guard let standing else { return barrier }
+    guard barrier.identity.cluster == standing.identity.cluster else {
+      throw UnfitPeer(description: "it is in another cluster")
+    }
+    if let other = await PeerInquiry.standing(at: url, showing: standing, security: security, timeout: timeout),
+      !standing.sharesHistory(with: other)
+    {
+      throw UnfitPeer(description: "it is in another history, \(other.history)")
+    }
+    return barrier
+  }
+
   /// - Parameter isRepeated: whether to keep asking peers that are down or have no majority.
   func barrier(from urls: [String], isRepeated: Bool = true) async throws -> ClusterPosition {
-    let admission: PeerNetwork.Admission? = StoreGuard(configuration.security, log: log)?.peerAdmission
+    let saved: (identity: ClusterIdentity, history: ClusterHistory)? =
+      try? HistoryFiles(in: files.data, on: LinuxFileSystem()).load()
+    let standing: MemberStanding? = (files.owner ?? saved?.identity).map { owner in
+      MemberStanding(owner, history: saved.flatMap { $0.identity == owner ? $0.history : nil } ?? ClusterHistory(.unknown))
+    }
     let deadline: ContinuousClock.Instant = .now + Self.timeout
     let timeout: Duration =
       isRepeated ? configuration.replica.requestTimeout * 2 : configuration.replica.electionTimeout * 3
@@ -162,10 +190,9 @@ struct SelfRepair {
       var mayChange: Bool = false
       for url in urls {
         do {
-          let barrier: ClusterPosition? = try await PeerInquiry.barrier(
-            at: url, security: security, admission: admission, timeout: timeout)
-          if let barrier, barrier.identity.cluster == (files.owner ?? barrier.identity).cluster { return barrier }
-          reasons.append("\(url): \(barrier == nil ? "its release is too old" : "it is in another cluster")")
+          return try await barrier(at: url, as: standing, timeout: timeout)
+        } catch let refusal as UnfitPeer {
+          reasons.append("\(url): \(refusal)")
         } catch {
           mayChange = true
           reasons.append("\(url): \(error)")

@@ -23,8 +23,7 @@ struct ClusterState: Sendable, Equatable {
   private(set) var knownLevels: [KnownLevels] = []
   /// Which releases members have told that they run; sorted by member.
   private(set) var releases: [MemberRelease] = []
-  /// A random id for this cluster's log in archives; zero until a member begins to archive. The cluster's own id won't
-  /// do: a reinstalled or restored cluster may have the same one.
+  /// The id of the `ClusterHistory`; zero until the members have agreed on one.
   private(set) var history: UInt64 = 0
 
   struct RaisedAlarm: Sendable, Equatable {
@@ -53,6 +52,16 @@ struct ClusterState: Sendable, Equatable {
   /// The highest level that every member knows, learners and those included that never started.
   var commonLevel: FeatureLevel? {
     members.map { levels(of: $0.id)?.upperBound ?? .first }.min()
+  }
+
+  /// The members that have announced nothing yet.
+  var unstarted: [NodeID] { members.filter { $0.name.isEmpty && levels(of: $0.id) == nil }.map(\.id) }
+
+  /// The highest level that the cluster may rise to.
+  func reachableLevel(_ settings: ReplicaSettings) -> FeatureLevel? {
+    guard !settings.waitsForUnstartedMembers else { return commonLevel }
+    let absent: [NodeID] = unstarted
+    return members.filter { !absent.contains($0.id) }.map { levels(of: $0.id)?.upperBound ?? .first }.min()
   }
 
   /// Whether a member announces another release or other levels than it has announced before.

@@ -1,8 +1,8 @@
 import Primitives
 import Raft
 
-/// Decides what this member announces to the cluster: its name and client URLs, its feature levels, its release, and
-/// its request to be promoted.
+/// Decides what this member announces to the cluster: its name and client URLs, its feature levels, its release, an id
+/// for the history, and its request to be promoted.
 ///
 /// Nobody answers an announcement. The member repeats each after an election time-out, until the applied state shows it.
 /// Each method returns the command that is due, or nil. Call them only while there is a leader.
@@ -13,6 +13,9 @@ struct MemberAnnouncer {
   private var nextLevels = Instant.origin
   private var nextRelease = Instant.origin
   private var nextPromotion = Instant.origin
+  private var nextHistory: Instant = .origin
+  /// When the leader last changed.
+  private(set) var leaderKnownAt: Instant = .origin
   /// The term of the last applied entry that announced this member's levels.
   private var levelsTerm: Term?
 
@@ -26,6 +29,7 @@ struct MemberAnnouncer {
     nextAttributes = now
     nextLevels = now
     nextRelease = now
+    (nextHistory, leaderKnownAt) = (now, now)
   }
 
   mutating func applied(_ command: ClusterCommand, term: Term) {
@@ -63,6 +67,13 @@ struct MemberAnnouncer {
     guard cluster.member(member) != nil, !cluster.releases.contains(own) else { return nil }
     nextRelease = now.advanced(by: settings.electionTimeout)
     return .tellRelease(own)
+  }
+
+  /// Every member proposes its id, since the leader may be of a release that proposes none. The first in the log counts.
+  mutating func history(in cluster: ClusterState, now: Instant) -> ClusterCommand? {
+    guard cluster.history == 0, cluster.level >= .archive, settings.historyID != 0, now >= nextHistory else { return nil }
+    nextHistory = now.advanced(by: settings.electionTimeout)
+    return .setHistory(settings.historyID, replacing: 0)
   }
 
   /// The leader refuses the promotion until this learner has caught up.

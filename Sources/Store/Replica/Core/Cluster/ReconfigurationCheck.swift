@@ -53,7 +53,7 @@ struct ReconfigurationCheck {
   func refusal(of command: ClusterCommand) -> ReplicaError? {
     switch command {
     case .publish, .setAlarm, .announceLevels, .tellRelease, .setHistory: return nil
-    case .setLevel(let level): return level <= cluster.commonLevel ?? .first ? nil : .unhealthy
+    case .setLevel(let level): return level <= cluster.reachableLevel(settings) ?? .first ? nil : .unhealthy
     case .addMember(let new):
       if cluster.removed.contains(new.id) || cluster.member(new.id) != nil { return .memberExists }
       if isTaken(new.peerURLs, by: new.id) { return .peerURLExists }

@@ -30,9 +30,7 @@ extension ReplicaCore {
 
   /// Stops the member. Its server takes a while to drain, and refuses requests meanwhile.
   mutating func stopAsDiverged(_ reason: String) {
-    var failure: ReplicaFailure = ReplicaFailure(reason)
-    failure.isDivergence = true
-    fail(failure)
+    fail(.divergence(reason))
     var status: ReplicaStatus = currentStatus()
     status.restrictions.insert(.disputed)
     effects.published = (view, status)

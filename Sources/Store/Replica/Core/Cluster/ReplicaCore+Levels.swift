@@ -12,13 +12,18 @@ extension ReplicaCore {
     forward(announcer.levels(in: cluster, term: raft.term, now: now))
     raiseLevel()
     forward(announcer.release(in: cluster, now: now))
+    if catchUp.isReady { forward(announcer.history(in: cluster, now: now)) }
     // The leader must check a promotion before it proposes it.
     if let command = announcer.promotion(in: cluster, now: now) {
       effects.sends.append((leader, .clusterRequest(id: 0, command: command.encode())))
     }
   }
 
-  mutating func announceAttributes() { forward(announcer.attributes(in: cluster, now: now)) }
+  /// A published member with an empty log counts as wiped (`HistoryGuard`), so the first entry must be on the disk.
+  mutating func announceAttributes() {
+    if let emptyLogEnd, raft.persistedIndex <= emptyLogEnd { return }
+    forward(announcer.attributes(in: cluster, now: now))
+  }
 
   private mutating func forward(_ command: ClusterCommand?) {
     if let command { _ = raft.forward([command.encode()], context: 0) }
@@ -26,16 +31,22 @@ extension ReplicaCore {
 
   /// The highest feature level that all members support, if that is above the cluster's.
   public var pendingLevel: FeatureLevel? {
-    cluster.commonLevel.flatMap { $0 > cluster.level && settings.levels.contains($0) ? $0 : nil }
+    cluster.reachableLevel(settings).flatMap { $0 > cluster.level && settings.levels.contains($0) ? $0 : nil }
   }
 
   private mutating func raiseLevel() {
     guard role == .leader, leadsWithAppliedTerm, lastChange <= raft.applied,
-      settings.upgradeHold == .zero || cluster.level == .first, let level = pendingLevel
+      settings.upgradeHold == .zero || cluster.level == .first, !awaitsFounders, let level = pendingLevel
     else { return }
     if case .accepted(let index, _) = raft.propose([ClusterCommand.setLevel(level).encode()]) {
       lastChange = index
     }
+  }
+
+  /// Whether a member that has announced nothing is there, or may be about to start.
+  private var awaitsFounders: Bool {
+    let isEarly: Bool = now < announcer.leaderKnownAt.advanced(by: settings.electionTimeout * 2)
+    return cluster.unstarted.contains { isEarly || activity.isConnected($0, at: now) }
   }
 
   /// Asks the leader to raise the cluster to `pendingLevel`. Nobody answers: the status shows the new level.

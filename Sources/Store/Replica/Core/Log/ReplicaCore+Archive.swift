@@ -28,7 +28,7 @@ public struct LogExcerpt: Sendable {
 extension ReplicaCore {
   /// Sets the time for the entries that this turn proposes.
   ///
-  /// - Parameter microseconds: reads the wall clock. It is called only in a cluster that has an archive.
+  /// - Parameter microseconds: reads the wall clock. It is called only in a cluster whose history has an id.
   @inline(__always)
   public mutating func setWallClock(_ microseconds: @autoclosure () -> Int64) {
     sequence.time = cluster.history == 0 ? nil : microseconds()
@@ -37,6 +37,8 @@ extension ReplicaCore {
   /// Asks the leader to give the log a new id. Nobody answers: the status shows the id once it is committed.
   public mutating func beginHistory(_ id: UInt64, replacing former: UInt64) {
     guard leader != nil, cluster.level >= .archive else { return }
+    // A member may have shown its id to others before the log has one.
+    let id: UInt64 = former == 0 && settings.historyID != 0 ? settings.historyID : id
     _ = raft.forward([ClusterCommand.setHistory(id, replacing: former).encode()], context: 0)
   }
 

@@ -125,6 +125,6 @@ extension ReplicaCore {
       return effects.fail(token, .tooManyRequests, to: sink)
     }
     effects.background.append(
-      .exportSnapshot(view, term: metadata.term, token: token, sink: sink))
+      .exportSnapshot(view, term: metadata.term, history: cluster.history, token: token, sink: sink))
   }
 }

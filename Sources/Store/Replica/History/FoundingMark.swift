@@ -2,7 +2,7 @@ import MVCC
 import Persistence
 import Primitives
 
-/// Identifies the initial state of the founding members of a restored or imported cluster.
+/// Identifies the history of a restored or imported cluster until its founders have agreed on an id (`ClusterHistory`).
 ///
 /// Raft assumes that two logs are identical up to an entry with the same index and term. A restored state is at index 1
 /// of term 1, like the first entry of most clusters, and the same flags give the same ids. So a member of the lost

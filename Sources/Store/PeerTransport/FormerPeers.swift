@@ -1,0 +1,60 @@
+import NIOCore
+import NIOPosix
+import Primitives
+
+/// Lets a member that is about to found a cluster alone find out that it has lost its data instead.
+///
+/// Such a member's flags name nobody whom it could ask. But the members that were added later keep dialling it.
+public enum FormerPeers {
+  /// Twice the longest pause between two of a peer's attempts to dial.
+  private static let timeout: TimeAmount = Limits.longestRetry * 2
+
+  /// Listens at the member's peer addresses, and returns the first member that calls it by its ids; nil if none does in
+  /// time. An address that can't be bound is left out: the member reports that when it starts.
+  public static func awaitCall(_ settings: PeerNetwork.Settings) async -> (id: NodeID, urls: [String])? {
+    let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
+    let call: EventLoopPromise<PeerHello?> = loop.makePromise()
+    var listeners: [any Channel] = []
+    for address in settings.listen {
+      let bootstrap: ServerBootstrap = ServerBootstrap(group: loop)
+        .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+        .childChannelInitializer { channel in
+          call.futureResult.whenComplete { _ in channel.close(promise: nil) }
+          return settings.secure(channel, at: address) {
+            try channel.pipeline.syncOperations.addHandler(HelloReader(settings, call))
+          }
+        }
+      if let listener = try? await bootstrap.bind(host: address.host, port: address.port).get() {
+        listeners.append(listener)
+      }
+    }
+    loop.scheduleTask(in: listeners.isEmpty ? .zero : timeout) { call.succeed(nil) }
+    let hello: PeerHello? = try? await call.futureResult.get()
+    for listener in listeners { try? await listener.close().get() }
+    return hello.map { ($0.from, $0.urls) }
+  }
+}
+
+/// Reads a hello, and hangs up.
+private final class HelloReader: ChannelInboundHandler {
+  typealias InboundIn = ByteBuffer
+
+  private let settings: PeerNetwork.Settings
+  private let call: EventLoopPromise<PeerHello?>
+  private var received: ByteBuffer = ByteBuffer()
+
+  init(_ settings: PeerNetwork.Settings, _ call: EventLoopPromise<PeerHello?>) {
+    (self.settings, self.call) = (settings, call)
+  }
+
+  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    received.writeImmutableBuffer(unwrapInboundIn(data))
+    do {
+      guard let hello = try PeerHello.read(from: &received) else { return }
+      if hello.cluster == settings.cluster, hello.to == settings.member { call.succeed(hello) }
+    } catch {}
+    context.close(promise: nil)
+  }
+
+  func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+}

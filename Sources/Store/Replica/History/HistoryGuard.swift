@@ -1,0 +1,269 @@
+import Primitives
+
+// When histories meet
+// ===================
+//
+// Members of different histories (`ClusterHistory`) refuse each other. What remains to decide is whether one of them
+// stops. A cluster that serves with a quorum never does. A member trusts only what it finds when it dials the address
+// that its own log has for a peer, since anybody can call.
+//
+// | a member finds | it |
+// |---|---|
+// | a successor of its history, while it has a leader and a quorum | goes on, and remembers that it has *outlived* it |
+// | a successor, and has had no leader since its start | talks to nobody for a moment, and then stands down |
+// | a successor, and has lost its quorum | stands down, unless the quorum returns in time |
+// | other histories at a majority of the voters' addresses | stops, since it can never have a quorum |
+// | that it has run before, while its log is empty | stands down, since it has lost votes and entries |
+// | a leader in an earlier term than its last entry's | keeps away, and asks that leader for proof of a quorum |
+//
+// A peer of the member's own history that serves, or has outlived the successor, keeps the member from standing down.
+//
+// The one call that counts is that to a lone founder from a serving cluster which lists it. Such a founder has lost its
+// disk and begun again from its flags, so it has no address to dial.
+//
+// What is left out: threads, clocks and I/O, which belong to `HistoryKeeper` and to the simulator.
+
+/// Decides which peers a member talks to, and when it gives way to another history. See the essay above.
+public struct HistoryGuard: Sendable {
+  /// The first bytes that a member has exchanged with a peer.
+  public struct Meeting: Sendable {
+    /// The member that was dialled, or the one that the caller says it is.
+    public var peer: NodeID
+    /// Nil for a peer of an earlier release.
+    public var standing: MemberStanding?
+    public var isDialled: Bool
+    /// Whether the hello had the cluster's id and the id of the member that it reached.
+    public var isAddressed: Bool
+    /// Whether the two have different `FoundingMark`s.
+    public var isFoundedOtherwise: Bool
+
+    public init(peer: NodeID, standing: MemberStanding?, isDialled: Bool, isAddressed: Bool, isFoundedOtherwise: Bool) {
+      (self.peer, self.standing, self.isDialled) = (peer, standing, isDialled)
+      (self.isAddressed, self.isFoundedOtherwise) = (isAddressed, isFoundedOtherwise)
+    }
+  }
+
+  public enum Admission: Sendable, Equatable {
+    /// The histories are no obstacle.
+    case admitted
+    /// With the reason.
+    case refused(String)
+    /// The caller is of an earlier release, which stands down only if it hears that it was removed.
+    case removed
+  }
+
+  /// Why the member must stop.
+  public enum Verdict: Sendable, Equatable {
+    case replaced(by: ClusterHistory, at: NodeID)
+    /// Most voters are in other histories. Nil if they have no id to show.
+    case outnumbered(by: ClusterHistory?)
+    /// The member has founded a cluster alone, but belongs to one that serves.
+    case foundedAgain(beside: ClusterHistory)
+    /// The member's log is empty, but its cluster has seen it run.
+    case wiped
+
+    /// The id of the history that the member stands down to, or zero for its own. Nil if the member only stops, and looks
+    /// again at its next start.
+    public var successor: UInt64? {
+      switch self {
+      case .replaced(let other, _), .foundedAgain(let other): other.id
+      case .outnumbered(let other): other?.id
+      case .wiped: 0
+      }
+    }
+  }
+
+  /// How long a returning member waits for a peer that has kept serving: a few of that peer's attempts to dial.
+  static let returnTimeout: Duration = .seconds(2)
+  /// How many election timeouts a member that has served waits for its quorum.
+  private static let electionsForQuorum: Int = 10
+  /// How long a peer counts as foreign after it was last met. A peer that is refused dials twice a second.
+  private static let foreignMemory: Duration = .seconds(10)
+  /// How many foreign peers are remembered, since callers choose their ids.
+  private static let mostForeignPeers: Int = 64
+
+  private struct Challenge {
+    let successor: ClusterHistory
+    let peer: NodeID
+    let deadline: Instant
+    /// Whether the member has had no leader since its start. It then forms no quorum with others that return.
+    let isReturning: Bool
+  }
+
+  private let identity: ClusterIdentity
+  private let electionTimeout: Duration
+  private let hasEmptyLog: Bool
+  /// The shell saves this whenever it has changed.
+  public private(set) var history: ClusterHistory
+  /// Once set, it stays, and the member admits nobody.
+  public private(set) var verdict: Verdict?
+  private var status: ReplicaStatus = ReplicaStatus()
+  private var roster: ClusterRoster
+  private var now: Instant = .origin
+  /// Replaying the log brings back the member lists of the past, so the roster alone can't say this.
+  private var hasHadPeers: Bool
+  /// The members that this one has dialled, and is connected to.
+  private var connected: Set<NodeID> = []
+  /// The members at whose addresses the last answer came from another history of the same cluster id.
+  private var foreignMembers: Set<NodeID> = []
+  private var foreignPeers: [NodeID: Instant] = [:]
+  private var challenge: Challenge?
+  private var suspicion: (peer: NodeID, lastTerm: Term)?
+  private var warnings: [ReplicaWarning] = []
+
+  /// - Parameter hasEmptyLog: see `RecoveredReplica.hasEmptyLog`.
+  public init(
+    _ identity: ClusterIdentity, history: ClusterHistory, roster: ClusterRoster, hasEmptyLog: Bool,
+    electionTimeout: Duration
+  ) {
+    (self.identity, self.history, self.roster) = (identity, history, roster)
+    (self.hasEmptyLog, self.electionTimeout) = (hasEmptyLog, electionTimeout)
+    hasHadPeers = roster.members.count > 1 || !roster.removed.isEmpty
+  }
+
+  /// Whether the member reads its peers' messages.
+  public var isOpen: Bool { verdict == nil && challenge?.isReturning != true }
+
+  public var foreignPeerCount: Int { foreignPeers.count }
+
+  public func standing(for peer: NodeID) -> MemberStanding {
+    var standing: MemberStanding = MemberStanding(identity, history: history)
+    standing.servingTerm = status.leader == nil ? nil : status.term
+    (standing.lastTerm, standing.isUndecided) = (status.lastTerm, !isOpen)
+    standing.knowsPeerStarted = roster.members.contains { $0.id == peer && !$0.name.isEmpty }
+    return standing
+  }
+
+  /// Whether to believe a peer that says this member was removed. A copy that an earlier release has forced into a cluster
+  /// of its own says so too, but a member that was really removed soon has no leader.
+  public func believesRemoval(from standing: MemberStanding?) -> Bool { standing != nil || status.leader == nil }
+
+  public mutating func takeWarnings() -> [ReplicaWarning] { exchange(&warnings, with: []) }
+
+  /// A peer whose leader's term is below `lastTerm`, that of this member's last entry. Either that leader is deposed and
+  /// will soon notice, or the majority has lost what this member has. A barrier in a term below `lastTerm` proves the loss.
+  public mutating func takeSuspicion() -> (peer: NodeID, lastTerm: Term)? { suspicion.take() }
+
+  // MARK: Events
+
+  /// Call this before each of the other events, and now and then.
+  public mutating func observe(_ status: ReplicaStatus, roster: ClusterRoster, now: Instant) {
+    (self.status, self.roster, self.now) = (status, roster, now)
+    hasHadPeers = hasHadPeers || roster.members.count > 1
+    // A member that catches up passes through the ids of the past.
+    if status.isReady { history.follow(logged: status.history) }
+    foreignPeers = foreignPeers.filter { $0.value.advanced(by: Self.foreignMemory) > now }
+    foreignMembers.formIntersection(foreignPeers.keys)
+    settleChallenge()
+  }
+
+  public mutating func connectionEnded(to peer: NodeID) { connected.remove(peer) }
+
+  public mutating func meet(_ meeting: Meeting) -> Admission {
+    guard verdict == nil else { return .refused("member \(identity.member) is stopping") }
+    let own: MemberStanding = standing(for: meeting.peer)
+    let isShared: Bool = meeting.standing.map(own.sharesHistory) ?? !history.leftBehind.contains(meeting.peer)
+    guard isShared, !meeting.isFoundedOtherwise else { return refuse(meeting, own: own) }
+    // Other checks refuse a wrong address, and a stranger must not teach this member its history.
+    guard meeting.isAddressed else { return .admitted }
+    foreignPeers[meeting.peer] = nil
+    if meeting.isDialled { foreignMembers.remove(meeting.peer) }
+    if let other = meeting.standing, let reason = postponement(of: meeting, other, own: own) { return .refused(reason) }
+    guard isOpen else { return .refused("member \(identity.member) is deciding whether its cluster was replaced") }
+    if meeting.isDialled { connected.insert(meeting.peer) }
+    return .admitted
+  }
+
+  // MARK: Peers of the same history
+
+  /// Learns from a peer, and says why the two can't talk yet; nil if they can.
+  private mutating func postponement(of meeting: Meeting, _ other: MemberStanding, own: MemberStanding) -> String? {
+    history.merge(other.history)
+    if let challenge {
+      if other.servingTerm != nil, !other.isUndecided, challenge.isReturning { outlive(challenge.successor) }
+      if meeting.isDialled, meeting.peer == challenge.peer { self.challenge = nil }
+      settleChallenge()
+    }
+    if hasEmptyLog, !hasServed, other.knowsPeerStarted {
+      verdict = .wiped
+      return "member \(identity.member) has already been bootstrapped, and has lost its data"
+    }
+    if other.isUndecided { return "member \(meeting.peer) is deciding whether its cluster was replaced" }
+    let isAhead: Bool = own.isAhead(of: other)
+    guard isAhead || other.isAhead(of: own) else { return nil }
+    if isAhead, meeting.isDialled { suspicion = (meeting.peer, own.lastTerm) }
+    return "member \(isAhead ? identity.member : meeting.peer) has entries of a later term than the leader's"
+  }
+
+  // MARK: Peers of other histories
+
+  private mutating func refuse(_ meeting: Meeting, own: MemberStanding) -> Admission {
+    let other: MemberStanding? = meeting.standing
+    let isNamesake: Bool = other.map { $0.identity.cluster == identity.cluster } ?? true
+    if other == nil, !meeting.isDialled, history.replacesAncestors, history.leftBehind.contains(meeting.peer) {
+      return .removed
+    }
+    let reason: String =
+      "member \(identity.member) is in \(history), and its peer \(other?.identity.member ?? meeting.peer) in "
+      + (other.map { "\($0.history)" } ?? "another history")
+    if isNamesake || other?.history.descends(from: history) == true { report(meeting.peer, reason) }
+    if meeting.isDialled, roster.members.contains(where: { $0.id == meeting.peer }) {
+      if isNamesake { foreignMembers.insert(meeting.peer) } else { foreignMembers.remove(meeting.peer) }
+      if let other, other.replaces(own) { meetSuccessor(other.history, at: meeting.peer) }
+      if isMajority(foreignMembers) {
+        verdict = .outnumbered(by: history.id != 0 && other?.history.id != 0 ? other?.history : nil)
+      }
+    } else if let other, meeting.isAddressed, contradictsFounding(other) {
+      verdict = .foundedAgain(beside: other.history)
+    }
+    return .refused(reason)
+  }
+
+  private mutating func report(_ peer: NodeID, _ reason: String) {
+    guard foreignPeers[peer] != nil || foreignPeers.count < Self.mostForeignPeers,
+      foreignPeers.updateValue(now, forKey: peer) == nil
+    else { return }
+    warnings.append(
+      ReplicaWarning("the cluster has split, and the two sides exchange nothing: {reason}", ["reason": reason]))
+  }
+
+  private func contradictsFounding(_ other: MemberStanding) -> Bool {
+    history.cause == .founding && !hasHadPeers && other.servingTerm != nil && other.knowsPeerStarted
+      && !other.history.descends(from: history) && !history.hasOutlived(other.history)
+  }
+
+  private mutating func meetSuccessor(_ successor: ClusterHistory, at peer: NodeID) {
+    guard challenge == nil, !history.hasOutlived(successor) else { return }
+    let timeout: Duration = hasServed ? electionTimeout * Self.electionsForQuorum : Self.returnTimeout
+    challenge = Challenge(successor: successor, peer: peer, deadline: now.advanced(by: timeout), isReturning: !hasServed)
+    settleChallenge()
+  }
+
+  private mutating func settleChallenge() {
+    guard let challenge else { return }
+    // A leader is remembered for a while after it has gone, so the connections must bear it out.
+    if !challenge.isReturning, status.leader != nil, isMajority(connected.union([identity.member])) {
+      outlive(challenge.successor)
+    }
+    if history.hasOutlived(challenge.successor) || !roster.members.contains(where: { $0.id == challenge.peer }) {
+      self.challenge = nil
+    } else if now >= challenge.deadline {
+      verdict = verdict ?? .replaced(by: challenge.successor, at: challenge.peer)
+    }
+  }
+
+  private mutating func outlive(_ successor: ClusterHistory) {
+    history.outlive(successor.id)
+    warnings.append(
+      ReplicaWarning(
+        "{successor} was meant to replace this cluster, which has kept its quorum and goes on; stop one of the two",
+        ["successor": successor]))
+  }
+
+  private var hasServed: Bool { status.counters.leaderChanges > 0 }
+
+  private func isMajority(_ members: Set<NodeID>) -> Bool {
+    let voters: [ClusterMember] = roster.members.filter { !$0.isLearner }
+    return voters.count { members.contains($0.id) } > voters.count / 2
+  }
+}

@@ -1,0 +1,155 @@
+import Logging
+import PeerTransport
+import Persistence
+import Primitives
+import Replica
+
+/// Decides in which history a member starts: see `ClusterHistory`.
+struct HistoryStart {
+  /// How long a start waits for peers that it can do without.
+  private static let timeout: Duration = .seconds(2)
+
+  let repair: SelfRepair
+  let files: HistoryFiles
+  private var configuration: StoreConfiguration { repair.configuration }
+  private var log: Logger { repair.log }
+
+  init(_ repair: SelfRepair) {
+    self.repair = repair
+    files = HistoryFiles(in: repair.configuration.dataDirectory, on: LinuxFileSystem())
+  }
+
+  /// Refuses the start of a member that has stood down. `--force-new-cluster` may still make a cluster of its data.
+  func checkStandDown() throws {
+    guard !configuration.forcesNewCluster, let mark = try files.standDown() else { return }
+    throw StartFailure(HistoryAdvice(configuration).stoodDown(because: mark.reason))
+  }
+
+  /// Returns the history, which is then saved; nil if the member's files were put aside, and must be opened again.
+  ///
+  /// - Parameter isOriginal: whether the files are known to be no copy.
+  func settle(_ recovered: inout RecoveredReplica, of origin: StoreOrigin, isOriginal: Bool, disk: ReplicaDisk)
+    async throws -> ClusterHistory?
+  {
+    let identity: ClusterIdentity = origin.identity
+    let saved: ClusterHistory? = try savedHistory(of: identity)
+    let history: ClusterHistory = recovered.history(
+      saved: saved, isJoining: origin.isJoining, drawn: .random(in: 1 ... .max), disk: disk)
+    let standing: MemberStanding = MemberStanding(identity, history: history)
+    let peers: [ClusterMember] = recovered.peers(in: history, disk: disk)
+    let loss: RecoveredReplica.Loss? = recovered.loss(in: history, isSalvaged: try files.isSalvaged(), disk: disk)
+    if configuration.forcesNewCluster, !recovered.isNew {
+      // A flag that was left in place must not begin a history at every start.
+      let isSettled: Bool =
+        try isOriginal && loss == nil && recovered.isAlone(identity.member) && files.standDown() == nil
+      if !isSettled { return try await fork(&recovered, from: standing, by: .forceNewCluster, peers, disk) }
+    } else if loss == .alone {
+      return try await fork(&recovered, from: standing, by: .salvage, peers, disk)
+    } else if let loss {
+      if try await rejoin(peers, as: standing, mustWait: loss == .forgotPeers, disk) { return nil }
+    } else if let url = await original(of: standing, in: recovered.roster) {
+      guard peers.isEmpty else { throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url)) }
+      return try await fork(&recovered, from: standing, by: .copy, peers, disk)
+    }
+    // A full disk must not keep a member from starting, and `HistoryKeeper` tries again.
+    if history != saved { try? files.save(history, of: identity) }
+    return history
+  }
+
+  /// The log has the id too, and the peers have the rest, so damage to the file loses nothing.
+  private func savedHistory(of identity: ClusterIdentity) throws -> ClusterHistory? {
+    do {
+      return try files.load().flatMap { $0.identity == identity ? $0.history : nil }
+    } catch {
+      guard error.isDamage else { throw error }
+      log.warning("taking the history's id from the log: {error}", metadata: ["error": "\(error)"])
+      return nil
+    }
+  }
+
+  private func fork(
+    _ recovered: inout RecoveredReplica, from parent: MemberStanding, by cause: ClusterHistory.Cause,
+    _ peers: [ClusterMember], _ disk: ReplicaDisk
+  ) async throws -> ClusterHistory {
+    let survivor: String? = await barrier(from: peers, as: parent)?.url
+    let (history, removed): (ClusterHistory, [ClusterMember])
+    do {
+      (history, removed) = try recovered.fork(
+        parent.history, by: cause, id: .random(in: 1 ... .max), replacesParent: survivor == nil && cause != .copy,
+        disk: disk)
+    } catch {
+      throw StartFailure("cannot create a new cluster from this member", cause: error)
+    }
+    for member in removed {
+      log.warning(
+        "removing another member from the cluster (--force-new-cluster)",
+        metadata: ["member": "\(member.id)", "name": "\(member.name)"])
+    }
+    log.warning("this member begins {history}", metadata: ["history": "\(history)"])
+    guard let survivor else { return history }
+    log.warning(
+      """
+      the cluster has split: the one that this member came from still serves at {peer}, and goes on. Writes to one of \
+      the two never reach the other, so keep its clients away from this member
+      """, metadata: ["peer": "\(survivor)"])
+    // The other side reports the split when it sees the new history.
+    _ = await PeerInquiry.standing(
+      at: survivor, showing: MemberStanding(parent.identity, history: history), security: repair.security,
+      timeout: Self.timeout)
+    return history
+  }
+
+  /// Puts the files of a salvaged member aside, if a majority of its peers can replace them.
+  private func rejoin(_ peers: [ClusterMember], as standing: MemberStanding, mustWait: Bool, _ disk: ReplicaDisk)
+    async throws -> Bool
+  {
+    var nextWarning: ContinuousClock.Instant = .now
+    while true {
+      // The open log keeps every other process from running as this member meanwhile.
+      if let barrier = await barrier(from: peers, as: standing)?.position {
+        guard repair.ownMember(among: barrier.members) != nil else { throw StartFailure(cause: ReplicaFailure.removed) }
+        log.warning("this member's log has lost entries, and a majority of its peers has survived: rejoining them")
+        try disk.close()
+        try repair.files.lock()
+        defer { repair.files.unlock() }
+        try repair.putAside(nil, as: .damaged, until: barrier)
+        return true
+      }
+      guard mustWait else { return false }
+      if .now >= nextWarning {
+        nextWarning = .now + .seconds(30)
+        log.warning(
+          """
+          this member's log has lost entries; waiting for a majority of its peers {peers}. If they are lost for good, \
+          restart this member once with --force-new-cluster
+          """, metadata: ["peers": "\(peers.flatMap(\.peerURLs).joined(separator: ","))"])
+      }
+      try await Task.sleep(for: .milliseconds(500))
+    }
+  }
+
+  /// Asks all peers at once to prove that they have a quorum without this member.
+  private func barrier(from peers: [ClusterMember], as standing: MemberStanding) async -> (
+    url: String, position: ClusterPosition
+  )? {
+    let repair: SelfRepair = repair
+    return await withTaskGroup(of: (url: String, position: ClusterPosition)?.self) { group in
+      for url in peers.flatMap(\.peerURLs) {
+        group.addTask { (try? await repair.barrier(at: url, as: standing, timeout: Self.timeout)).map { (url, $0) } }
+      }
+      var found: (url: String, position: ClusterPosition)?
+      for await answer in group { found = found ?? answer }
+      return found
+    }
+  }
+
+  /// The URL at which the member that these files are a copy of runs; nil if there is none. This process isn't listening
+  /// yet, so whoever answers in its name is another.
+  private func original(of standing: MemberStanding, in roster: ClusterRoster) async -> String? {
+    guard let own = roster.members.first(where: { $0.id == standing.identity.member }),
+      Set(own.peerURLs).isDisjoint(with: configuration.ownPeerURLs), let url = own.peerURLs.first,
+      let other = await PeerInquiry.standing(at: url, showing: standing, security: repair.security, timeout: .seconds(1))
+    else { return nil }
+    return other.identity == standing.identity && other.history.isSame(as: standing.history) ? url : nil
+  }
+}
