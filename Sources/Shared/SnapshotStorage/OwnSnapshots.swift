@@ -6,11 +6,18 @@ import Linux
 /// A file name doesn't prove ownership: a reinstalled machine has the same name as the lost one, and two machines may
 /// share a name. So the list is stored with the data, and is lost together with it. If the list is lost, or the process
 /// crashes before adding an entry, the only effect is that some snapshots are never deleted.
-struct OwnSnapshots {
+public struct OwnSnapshots {
   private static let fileName: String = "own-snapshots.json"
 
   let idDirectory: String
   let folder: String
+
+  /// Gives up the list, for a data directory that begins a new history. It may be a copy, whose original still owns those
+  /// snapshots.
+  public static func forget(in idDirectory: String) throws {
+    let path: String = "\(idDirectory)/\(fileName)"
+    if try Disk.isPresent(path) { try FileManager.default.removeItem(atPath: path) }
+  }
 
   /// Records a new snapshot, and returns the names of all recorded snapshots that still exist.
   func add(_ name: String) throws -> [String] {

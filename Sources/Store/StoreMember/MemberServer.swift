@@ -123,7 +123,7 @@ public struct MemberServer {
     let histories: PeerHistories = PeerHistories(
       HistoryGuard(
         identity, history: clusterHistory, roster: roster, hasEmptyLog: recovered.hasEmptyLog,
-        electionTimeout: configuration.replica.electionTimeout))
+        process: .random(in: 1 ... .max), electionTimeout: configuration.replica.electionTimeout))
     peerSettings.histories = histories
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,

@@ -156,7 +156,8 @@ struct StoreOrigin: Sendable {
     guard named.count == members.count else {
       throw StartFailure(
         "cannot join the cluster: --initial-cluster names \(named.count) members, the cluster has "
-          + "\(members.count): member count is unequal")
+          + "\(members.count): member count is unequal. Give the list that 'etcdctl member add' printed; if this member "
+          + "is missing in 'etcdctl member list', add it first")
     }
     var matched: [String: ClusterMember] = [:]
     // Equal URLs first: the names of several members may lead to one address.

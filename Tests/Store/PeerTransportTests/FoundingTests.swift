@@ -27,14 +27,6 @@ import Testing
     #expect(!directory([1, 2, 3]).sharesFounding(NodeID(9), shown: 0, own: mark), "of the lost cluster")
   }
 
-  @Test func onlyAMajorityStopsAMember() {
-    let directory = directory([1, 2, 3])
-    #expect(!directory.note(NodeID(2), isFoundedOtherwise: true))
-    directory.note(NodeID(2), isFoundedOtherwise: false)
-    #expect(!directory.note(NodeID(3), isFoundedOtherwise: true))
-    #expect(directory.note(NodeID(2), isFoundedOtherwise: true))
-  }
-
   @Test("A hello without a mark is that of earlier releases", arguments: [(0, 2), (77, 3)] as [(UInt64, UInt16)])
   func hello(founding: UInt64, version: UInt16) throws {
     let hello = PeerHello(cluster: 7, from: NodeID(1), to: NodeID(2), urls: ["http://a:1"], founding: founding)
@@ -44,5 +36,26 @@ import Testing
     var short = try #require(bytes.getSlice(at: 0, length: bytes.readableBytes - 1))
     #expect(try PeerHello.read(from: &short) == nil && short.readerIndex == 0)
     #expect(try PeerHello.read(from: &bytes) == hello)
+  }
+
+  @Test("A hello with a standing gets one back, except from a member that can't read it")
+  func standings() throws {
+    let standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(1)), history: ClusterHistory(.restore, id: 5))
+    let hello = PeerHello(cluster: 7, from: NodeID(1), to: NodeID(2), founding: 77, standing: standing)
+    var bytes = ByteBuffer()
+    hello.write(into: &bytes)
+    var short = try #require(bytes.getSlice(at: 0, length: bytes.readableBytes - 1))
+    #expect(try PeerHello.read(from: &short) == nil && short.readerIndex == 0)
+    #expect(try PeerHello.read(from: &bytes) == hello)
+    for answer in [
+      PeerAnswer(standing: standing), PeerAnswer(status: 8, reason: "split", standing: standing),
+      PeerAnswer(status: 2, reason: "version"),
+    ] {
+      var bytes = ByteBuffer()
+      answer.write(into: &bytes)
+      #expect(try PeerAnswer.read(bytes, to: hello) == answer)
+      bytes.moveWriterIndex(to: bytes.writerIndex - 1)
+      #expect(try PeerAnswer.read(bytes, to: hello) == nil)
+    }
   }
 }

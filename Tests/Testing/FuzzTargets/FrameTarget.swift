@@ -63,5 +63,9 @@ func frameSeeds() -> [[UInt8]] {
     for message in messages { PeerFrame.append(message, to: &bytes) }
     return bytes
   }
-  return [connection(messages.prefix(0)), connection(messages.prefix(5)), connection(messages.dropFirst(5))]
+  var introduction = ByteBuffer()
+  let history = ClusterHistory(.restore, id: 5, ancestors: [4, 3])
+  let standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(1)), history: history)
+  PeerHello(cluster: 7, from: NodeID(1), to: NodeID(2), standing: standing).write(into: &introduction)
+  return [Array(introduction.readableBytesView)] + [connection(messages.prefix(0)), connection(messages.prefix(5)), connection(messages.dropFirst(5))]
 }

@@ -14,12 +14,13 @@ import Primitives
 // | a successor, and has lost its quorum | stands down, unless the quorum returns in time |
 // | other histories at a majority of the voters' addresses | stops, since it can never have a quorum |
 // | that it has run before, while its log is empty | stands down, since it has lost votes and entries |
+// | that its cluster has it at another address | asks there, and stands down if another process answers in its name |
 // | a leader in an earlier term than its last entry's | keeps away, and asks that leader for proof of a quorum |
 //
 // A peer of the member's own history that serves, or has outlived the successor, keeps the member from standing down.
 //
-// The one call that counts is that to a lone founder from a serving cluster which lists it. Such a founder has lost its
-// disk and begun again from its flags, so it has no address to dial.
+// The one call that counts comes from a serving cluster, to a founder that it has seen run and that has never served with
+// a peer. Such a founder has lost its disk and begun again from its flags, which may name no address to dial.
 //
 // What is left out: threads, clocks and I/O, which belong to `HistoryKeeper` and to the simulator.
 
@@ -61,6 +62,8 @@ public struct HistoryGuard: Sendable {
     case foundedAgain(beside: ClusterHistory)
     /// The member's log is empty, but its cluster has seen it run.
     case wiped
+    /// Another process runs as this member, at the URL that the cluster has for it.
+    case superseded(at: String)
 
     /// The id of the history that the member stands down to, or zero for its own. Nil if the member only stops, and looks
     /// again at its next start.
@@ -68,7 +71,7 @@ public struct HistoryGuard: Sendable {
       switch self {
       case .replaced(let other, _), .foundedAgain(let other): other.id
       case .outnumbered(let other): other?.id
-      case .wiped: 0
+      case .wiped, .superseded: 0
       }
     }
   }
@@ -93,6 +96,7 @@ public struct HistoryGuard: Sendable {
   private let identity: ClusterIdentity
   private let electionTimeout: Duration
   private let hasEmptyLog: Bool
+  private let process: UInt64
   /// The shell saves this whenever it has changed.
   public private(set) var history: ClusterHistory
   /// Once set, it stays, and the member admits nobody.
@@ -109,15 +113,18 @@ public struct HistoryGuard: Sendable {
   private var foreignPeers: [NodeID: Instant] = [:]
   private var challenge: Challenge?
   private var suspicion: (peer: NodeID, lastTerm: Term)?
+  private var otherURL: String?
   private var warnings: [ReplicaWarning] = []
 
-  /// - Parameter hasEmptyLog: see `RecoveredReplica.hasEmptyLog`.
+  /// - Parameters:
+  ///   - hasEmptyLog: see `RecoveredReplica.hasEmptyLog`.
+  ///   - process: see `MemberStanding.process`.
   public init(
     _ identity: ClusterIdentity, history: ClusterHistory, roster: ClusterRoster, hasEmptyLog: Bool,
-    electionTimeout: Duration
+    process: UInt64, electionTimeout: Duration
   ) {
     (self.identity, self.history, self.roster) = (identity, history, roster)
-    (self.hasEmptyLog, self.electionTimeout) = (hasEmptyLog, electionTimeout)
+    (self.hasEmptyLog, self.process, self.electionTimeout) = (hasEmptyLog, process, electionTimeout)
     hasHadPeers = roster.members.count > 1 || !roster.removed.isEmpty
   }
 
@@ -130,7 +137,11 @@ public struct HistoryGuard: Sendable {
     var standing: MemberStanding = MemberStanding(identity, history: history)
     standing.servingTerm = status.leader == nil ? nil : status.term
     (standing.lastTerm, standing.isUndecided) = (status.lastTerm, !isOpen)
-    standing.knowsPeerStarted = roster.members.contains { $0.id == peer && !$0.name.isEmpty }
+    let listed: ClusterMember? = roster.members.first { $0.id == peer }
+    (standing.knowsPeerStarted, standing.process) = (listed?.name.isEmpty == false, process)
+    if status.isReady, status.leader != nil, let url = listed?.peerURLs.first, url.utf8.count <= MemberStanding.longestURL {
+      standing.peerURL = url
+    }
     return standing
   }
 
@@ -144,7 +155,17 @@ public struct HistoryGuard: Sendable {
   /// will soon notice, or the majority has lost what this member has. A barrier in a term below `lastTerm` proves the loss.
   public mutating func takeSuspicion() -> (peer: NodeID, lastTerm: Term)? { suspicion.take() }
 
+  /// A URL that a serving peer has for this member, and that the member's own log lacks. Either the member was moved
+  /// while it was down, or a copy has taken its place. Ask there, and call `found`.
+  public mutating func takeOtherURL() -> String? { otherURL.take() }
+
   // MARK: Events
+
+  /// A member has shown its standing at the URL of `takeOtherURL`.
+  public mutating func found(_ other: MemberStanding, at url: String) {
+    guard other.identity == identity, other.process != process, other.history.isSame(as: history) else { return }
+    verdict = verdict ?? .superseded(at: url)
+  }
 
   /// Call this before each of the other events, and now and then.
   public mutating func observe(_ status: ReplicaStatus, roster: ClusterRoster, now: Instant) {
@@ -188,6 +209,11 @@ public struct HistoryGuard: Sendable {
       verdict = .wiped
       return "member \(identity.member) has already been bootstrapped, and has lost its data"
     }
+    if meeting.isDialled, !other.peerURL.isEmpty,
+      roster.members.contains(where: { $0.id == identity.member && !$0.peerURLs.contains(other.peerURL) })
+    {
+      otherURL = other.peerURL
+    }
     if other.isUndecided { return "member \(meeting.peer) is deciding whether its cluster was replaced" }
     let isAhead: Bool = own.isAhead(of: other)
     guard isAhead || other.isAhead(of: own) else { return nil }
@@ -214,7 +240,7 @@ public struct HistoryGuard: Sendable {
         verdict = .outnumbered(by: history.id != 0 && other?.history.id != 0 ? other?.history : nil)
       }
     } else if let other, meeting.isAddressed, contradictsFounding(other) {
-      verdict = .foundedAgain(beside: other.history)
+      verdict = hasHadPeers ? .wiped : .foundedAgain(beside: other.history)
     }
     return .refused(reason)
   }
@@ -228,8 +254,8 @@ public struct HistoryGuard: Sendable {
   }
 
   private func contradictsFounding(_ other: MemberStanding) -> Bool {
-    history.cause == .founding && !hasHadPeers && other.servingTerm != nil && other.knowsPeerStarted
-      && !other.history.descends(from: history) && !history.hasOutlived(other.history)
+    history.cause == .founding && (!hasHadPeers || hasEmptyLog && !hasServed) && other.servingTerm != nil
+      && other.knowsPeerStarted && !other.history.descends(from: history) && !history.hasOutlived(other.history)
   }
 
   private mutating func meetSuccessor(_ successor: ClusterHistory, at peer: NodeID) {

@@ -12,6 +12,13 @@ public struct MemberStanding: Sendable, Equatable {
   public var isUndecided: Bool = false
   /// Whether the member's log says that the other member has run before.
   public var knowsPeerStarted: Bool = false
+  /// A random number that tells two processes with one member id apart.
+  public var process: UInt64 = 0
+  /// The peer URL that the member's log has for the other member; empty unless that log is current.
+  public var peerURL: String = ""
+
+  /// A longer URL is not shown.
+  static let longestURL: Int = 1_024
 
   public init(_ identity: ClusterIdentity, history: ClusterHistory) {
     (self.identity, self.history) = (identity, history)
@@ -24,6 +31,8 @@ public struct MemberStanding: Sendable, Equatable {
     }
     bytes.append((isUndecided ? 1 : 0) | (knowsPeerStarted ? 2 : 0))
     history.encode(into: &bytes)
+    bytes.append(littleEndian: process)
+    bytes.append(string: peerURL)
     return bytes
   }
 
@@ -37,6 +46,8 @@ public struct MemberStanding: Sendable, Equatable {
     let flags: UInt8 = try reader.read()
     (isUndecided, knowsPeerStarted) = (flags & 1 != 0, flags & 2 != 0)
     history = try ClusterHistory(from: &reader)
+    process = try reader.read()
+    peerURL = try reader.readString()
   }
 
   /// Whether the two members may be of one history. A member without an id fits every history that it could have begun

@@ -123,6 +123,7 @@ actor ArchiveTask {
         log.warning(
           "the archive holds changes that this cluster doesn't have; beginning a new history beside {history}",
           metadata: ["history": "\(ArchiveFile.folder(of: former))"])
+        try await threads.runIfActive { [directories] in try OwnSnapshots.forget(in: directories[0]) }
       }
       let id: UInt64 = .random(in: 1 ... .max)
       await replica.withCore { $0.beginHistory(id, replacing: former) }

@@ -1,5 +1,4 @@
 import Logging
-import MVCC
 import PeerTransport
 import Persistence
 import Primitives
@@ -10,6 +9,8 @@ import Replica
 actor HistoryKeeper {
   /// The pause between two looks at the member's status. It doubles, since an id is mostly drawn right after a start.
   private static let pause: ClosedRange<Duration> = .milliseconds(25) ... .seconds(4)
+  /// How long a peer may take to answer. A stop of the member waits for that.
+  private static let timeout: Duration = .seconds(2)
 
   private let histories: PeerHistories
   private let replica: ReplicaService
@@ -46,6 +47,7 @@ actor HistoryKeeper {
     }
     for await _ in histories.changes {
       save()
+      await lookForCopy()
       for warning in histories.with({ $0.takeWarnings() }) { start.repair.log.warn(warning) }
       if let verdict = histories.with({ $0.verdict }) { return fail(failure(for: verdict)) }
       if let failure = await confirmSuspicion() { return fail(failure) }
@@ -69,17 +71,27 @@ actor HistoryKeeper {
     return ReplicaFailure(HistoryAdvice(start.repair.configuration).stoodDown(because: reason))
   }
 
+  /// See `HistoryGuard.takeOtherURL`.
+  private func lookForCopy() async {
+    guard let url = histories.with({ $0.takeOtherURL() }),
+      let other = await PeerInquiry.standing(
+        at: url, showing: histories.with { $0.standing(for: NodeID(0)) }, security: start.repair.security,
+        timeout: Self.timeout)
+    else { return }
+    histories.with { $0.found(other, at: url) }
+  }
+
   /// See `HistoryGuard.takeSuspicion`.
   private func confirmSuspicion() async -> ReplicaFailure? {
     guard let (peer, lastTerm) = histories.with({ $0.takeSuspicion() }),
       let url = replica.status.members.first(where: { $0.id == peer })?.peerURLs.first,
       let barrier = try? await start.repair.barrier(
-        at: url, as: histories.with { $0.standing(for: peer) }, timeout: .seconds(2)),
+        at: url, as: histories.with { $0.standing(for: peer) }, timeout: Self.timeout),
       barrier.term < lastTerm
     else { return nil }
     return .divergence(
       "a majority serves in term \(barrier.term), but this member has entries of term \(lastTerm): the others have lost "
-        + "writes. This member stops at revision \(replica.view.revision) to avoid serving another history")
+        + "writes. This member stops to avoid serving another history")
   }
 
   /// A salvaged member that no majority has repaired may have elected a leader without some committed entries.

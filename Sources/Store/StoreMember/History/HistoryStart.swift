@@ -3,6 +3,7 @@ import PeerTransport
 import Persistence
 import Primitives
 import Replica
+import SnapshotStorage
 
 /// Decides in which history a member starts: see `ClusterHistory`.
 struct HistoryStart {
@@ -74,6 +75,7 @@ struct HistoryStart {
     let survivor: String? = await barrier(from: peers, as: parent)?.url
     let (history, removed): (ClusterHistory, [ClusterMember])
     do {
+      try OwnSnapshots.forget(in: configuration.dataDirectory)
       (history, removed) = try recovered.fork(
         parent.history, by: cause, id: .random(in: 1 ... .max), replacesParent: survivor == nil && cause != .copy,
         disk: disk)
