@@ -63,6 +63,9 @@ struct MartletSim: ParsableCommand {
   @Option(help: "Concentrate on these faults, instead of the general workload.")
   var scenario: Scenario?
 
+  @Flag(help: "Run only each seed's day of an operator, who copies, wipes, salvages and restores members.")
+  var days: Bool = false
+
   // Debug builds of earlier releases had these two flags.
   @Option(help: .hidden) var plant: String?
   @Flag(help: .hidden) var general: Bool = false
@@ -72,6 +75,7 @@ struct MartletSim: ParsableCommand {
       let arguments: String = (general ? "--general " : "") + (plant ?? "BUG")
       throw ValidationError("bugs are planted in a copy of the source: Scripts/find-bugs/planted-bugs \(arguments)")
     }
+    if days, scenario != nil || hours != nil { throw ValidationError("--days takes no --scenario or --hours") }
     if let members, !(1...7).contains(members) {
       throw ValidationError("--members must be 1 to 7")
     }
@@ -100,20 +104,21 @@ struct MartletSim: ParsableCommand {
       options.memberCount = ownMembers ?? SimulationOptions.memberCount(ofSeed: seed)
       var world = SimulatedWorld(seed: seed, options: options)
       do {
-        series.total.add(try world.run())
+        if !days { series.total.add(try world.run()) }
+        if scenario == nil { series.count(try OperatorDay(seed: seed, trace: options.trace).run()) }
       } catch {
         series.failures.append(seed)
         print("seed \(seed): \(error)")
         print(
           "  replay: martlet-sim --seed \(seed) --seconds \(options.faultyTime.components.seconds) "
-            + "--sparseness \(sparseness) " + scenarioFlag
+            + "--sparseness \(sparseness) " + (days ? "--days " : scenarioFlag)
             + (bursts.map { "--bursts \($0) " } ?? "") + (clients.map { "--clients \($0) " } ?? "")
             + "--members \(options.memberCount) --trace")
       }
       series.next += 1
       series.printProgress(of: count)
     }
-    series.printSummary()
+    series.printSummary(hasWorlds: !days)
     if row { print(series.row) }
     if !series.failures.isEmpty || series.hasTooManyUndecided { throw ExitCode(1) }
   }

@@ -6,6 +6,8 @@ struct Series {
   var next: UInt64
   var total = SimulationReport()
   var failures: [UInt64] = []
+  /// How often the operator has taken each action.
+  private var actions: [OperatorDay.Action: Int] = [:]
   private let began = ContinuousClock.now
   private var lastProgress = ContinuousClock.now
 
@@ -30,7 +32,22 @@ struct Series {
         + "\(Int(speed)) times real time, \(failures.count) failed")
   }
 
-  func printSummary() {
+  mutating func count(_ drawn: [OperatorDay.Action]) { for action in drawn { actions[action, default: 0] += 1 } }
+
+  func printSummary(hasWorlds: Bool) {
+    if hasWorlds { printWorlds() }
+    if !actions.isEmpty {
+      print("operator: " + OperatorDay.Action.allCases.map { "\(actions[$0] ?? 0) \($0)" }.joined(separator: ", "))
+    }
+    print("seeds \(first) to \(next - 1): \(done - UInt64(failures.count)) passed, \(failures.count) failed")
+    if total.undecided > 0 {
+      print(
+        "of the passed seeds, \(total.undecided) have histories with too many unknown outcomes to be decided; "
+          + (hasTooManyUndecided ? "that is too many" : "up to 2% is allowed"))
+    }
+  }
+
+  private func printWorlds() {
     let seconds = max(total.simulatedSeconds, 0.001)
     print(
       """
@@ -46,13 +63,7 @@ struct Series {
       \(total.snapshotsInstalled) installed, \(total.membershipChanges) membership changes, \
       \(total.compactions) compactions, \(total.watchEvents) events on \(total.watchStreams) broken streams, \
       \(total.archivedFiles) files archived, \(total.restores) restores
-      seeds \(first) to \(next - 1): \(done - UInt64(failures.count)) passed, \(failures.count) failed
       """)
-    if total.undecided > 0 {
-      print(
-        "of the passed seeds, \(total.undecided) have histories with too many unknown outcomes to be decided; "
-          + (hasTooManyUndecided ? "that is too many" : "up to 2% is allowed"))
-    }
   }
 
   /// What isn't decided proves nothing, so there must be few.

@@ -57,6 +57,8 @@ extension SimulatedWorld {
     settings.name = "m\(position + 1)"
     settings.levels = .first...members[position].newestLevel
     settings.release = "\(members[position].newestLevel).0"
+    // A founder of an earlier release that starts late would find the level too high.
+    (settings.waitsForUnstartedMembers, settings.historyID) = (mixesReleases, identity.member.rawValue)
     if holdsUpgrades { settings.upgradeHold = .seconds(3_600) }
     settings.snapshotCount = swarm.bounds.snapshotCount
     settings.snapshotChunkBytes = swarm.bounds.snapshotChunkBytes
