@@ -78,6 +78,12 @@ struct StoreCommand: AsyncParsableCommand {
     help: "Start a one-member cluster from this member's data, removing all other members. For disaster recovery.")
   var forceNewCluster = false
 
+  @Option(
+    help: ArgumentHelp(
+      "New peer URLs of other members, separated by commas, if too many have moved for 'member update' to work.",
+      valueName: "id=url"))
+  var peerHints: String?
+
   @Option(help: "Log entries between snapshots (default: decided by the size of the log).")
   var snapshotCount: UInt64?
 

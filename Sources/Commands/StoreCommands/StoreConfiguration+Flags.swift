@@ -22,6 +22,13 @@ extension StoreConfiguration {
     backups = try flags.backups.plan(member: name, dataDirectory: dataDirectory)
     archive = try flags.backups.archivePlan(dataDirectory: dataDirectory)
     forcesNewCluster = flags.forceNewCluster
+    for hint in flags.peerHints?.split(separator: ",") ?? [] {
+      let halves: [Substring] = hint.split(separator: "=", maxSplits: 1)
+      guard halves.count == 2, let id = UInt64(halves[0], radix: 16), id != 0 else {
+        throw UsageFailure("--peer-hints must be ID=URL, with an id as 'member list' prints it, not '\(hint)'")
+      }
+      peerHints[NodeID(id)] = try list("--peer-hints", String(halves[1])).first?.url
+    }
     discovery = try StoreDiscovery(flags)
     // Port 0 (any free port) is allowed here too, because the advertised URLs default to the listen URLs.
     let advertised = try list(

@@ -8,6 +8,8 @@ public struct BoltBucket {
 
   let database: BoltDatabase
   let root: Root
+  /// A number that bbolt keeps with each bucket, for its user to count with.
+  public internal(set) var sequence: UInt64 = 0
 
   /// The bucket's entries, in the order of their keys.
   public func entries() -> BoltCursor { BoltCursor(self) }
@@ -31,7 +33,8 @@ public struct BoltEntry {
         throw BoltError("'\(String(decoding: key, as: UTF8.self))' is not a bucket", page: nil)
       }
       return BoltBucket(
-        database: database, root: page == 0 ? .inline(Array(bytes[16...])) : .page(page))
+        database: database, root: page == 0 ? .inline(Array(bytes[16...])) : .page(page),
+        sequence: bytes.integer(at: 8) ?? 0)
     }
   }
 }

@@ -41,7 +41,7 @@ public struct BoltWriter {
   /// The pages under way of the current bucket, the leaf first. A level above is there once one below went out.
   private var levels: [PageDraft] = []
   /// Finished buckets, and the one under way: its root is not known yet.
-  private var buckets: [(name: [UInt8], root: UInt64)] = []
+  private var buckets: [(name: [UInt8], root: UInt64, sequence: UInt64)] = []
 
   private static let freeList: UInt64 = 2
   /// Bytes that are gathered before they are written.
@@ -60,9 +60,11 @@ public struct BoltWriter {
   }
 
   /// Begins a bucket, which ends the one before. Each name comes once.
-  public mutating func beginBucket(_ name: String) throws {
+  ///
+  /// - Parameter sequence: see `BoltBucket.sequence`.
+  public mutating func beginBucket(_ name: String, sequence: UInt64 = 0) throws {
     try endBucket()
-    buckets.append((Array(name.utf8), 0))
+    buckets.append((Array(name.utf8), 0, sequence))
     levels = [PageDraft(isLeaf: true)]
   }
 
@@ -85,7 +87,7 @@ public struct BoltWriter {
     for bucket in buckets.sorted(by: { $0.name.lexicographicallyPrecedes($1.name) }) {
       var header: [UInt8] = []
       header.append(littleEndian: bucket.root)
-      header.append(littleEndian: 0 as UInt64)
+      header.append(littleEndian: bucket.sequence)
       try header.withUnsafeBytes { try add(to: 0, key: bucket.name, word: 1, value: $0) }
     }
     let root = try finishTree()

@@ -55,7 +55,7 @@ extension EtcdBackend {
       if lease.remaining != lease.granted { value.append(field: 3, int64: lease.remaining) }
       try database.add(key: bigEndianBytes(lease.id.bits), value: value)
     }
-    try database.beginBucket("meta")
+    try database.beginBucket("meta", sequence: history)
     try database.add(key: "consistent_index".utf8, value: bigEndianBytes(view.appliedIndex.rawValue))
     if view.compactRevision.rawValue >= 0 {
       var revision: [UInt8] = []
@@ -64,7 +64,6 @@ extension EtcdBackend {
       try database.add(key: "scheduledCompactRev".utf8, value: revision)
     }
     try database.add(key: "term".utf8, value: bigEndianBytes(term.rawValue))
-    if history != 0 { try database.add(key: historyKey.utf8, value: bigEndianBytes(history)) }
     return try database.finish()
   }
 

@@ -164,17 +164,9 @@ public struct EtcdBackend {
     return revision
   }
 
-  /// A key of the bucket `meta` that is Martlet's own. etcd keeps it, and ignores it.
-  static let historyKey: String = "x-martlet-history"
-
-  /// The id of the history that the snapshot was taken of; zero for one of etcd or of an earlier release.
-  public func history() throws -> UInt64 {
-    guard var entries = try database.bucket("meta")?.entries() else { return 0 }
-    while let entry = try entries.next() {
-      if entry.key.elementsEqual(Self.historyKey.utf8) { return bigEndian(entry.value, at: 0) ?? 0 }
-    }
-    return 0
-  }
+  /// The id of the history that the snapshot was taken of; zero for one of etcd or of an earlier release. It is the
+  /// sequence of the bucket `meta`, which etcd neither uses, counts nor hashes.
+  public func history() throws -> UInt64 { try database.bucket("meta")?.sequence ?? 0 }
 
   private func readLeases() throws -> [StoreAssembler.Lease] {
     guard let bucket = try database.bucket("lease") else { return [] }

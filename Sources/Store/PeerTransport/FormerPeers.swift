@@ -1,6 +1,7 @@
 import NIOCore
 import NIOPosix
 import Primitives
+import Replica
 
 /// Lets a member that is about to found a cluster alone find out that it has lost its data instead.
 ///
@@ -51,7 +52,9 @@ private final class HelloReader: ChannelInboundHandler {
     received.writeImmutableBuffer(unwrapInboundIn(data))
     do {
       guard let hello = try PeerHello.read(from: &received) else { return }
-      if hello.cluster == settings.cluster, hello.to == settings.member { call.succeed(hello) }
+      // Flags that were changed since the founding give another cluster id.
+      let isFormerPeer: Bool = hello.cluster == settings.cluster || hello.standing?.knowsPeerStarted == true
+      if isFormerPeer, hello.to == settings.member { call.succeed(hello) }
     } catch {}
     context.close(promise: nil)
   }

@@ -138,7 +138,8 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
   private func check(_ hello: PeerHello) throws(PeerRefusal) {
     let isAddressed: Bool = hello.cluster == settings.cluster && hello.to == settings.member
     let meeting: HistoryGuard.Meeting = HistoryGuard.Meeting(
-      peer: hello.from, standing: hello.standing, isDialled: false, isAddressed: isAddressed,
+      peer: hello.from, standing: hello.standing, isDialled: false,
+      isAddressed: hello.standing == nil ? isAddressed : hello.to == settings.member,
       isFoundedOtherwise: isAddressed
         && !directory.sharesFounding(hello.from, shown: hello.founding, own: settings.founding))
     let admission: HistoryGuard.Admission = settings.histories?.meet(meeting) ?? .admitted

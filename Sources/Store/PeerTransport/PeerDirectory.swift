@@ -14,8 +14,13 @@ final class PeerDirectory: Sendable {
     var introduced: [ClusterMember] = []
   }
   private let current: Mutex<State>
+  /// See `PeerNetwork.Settings.hints`.
+  private let hints: [NodeID: String]
 
-  init(_ roster: ClusterRoster) { current = Mutex(State(roster: roster)) }
+  init(_ roster: ClusterRoster, hints: [NodeID: String] = [:]) {
+    current = Mutex(State(roster: roster))
+    self.hints = hints
+  }
 
   var roster: ClusterRoster { current.withLock { $0.roster } }
 
@@ -24,6 +29,9 @@ final class PeerDirectory: Sendable {
   var reachable: ClusterRoster {
     current.withLock { state in
       var members = state.roster.members
+      for (position, member) in members.enumerated() {
+        if let hint = hints[member.id], !member.peerURLs.contains(hint) { members[position].peerURLs.insert(hint, at: 0) }
+      }
       for one in state.introduced {
         if let position = members.firstIndex(where: { $0.id == one.id }) {
           members[position].peerURLs += one.peerURLs.filter { !members[position].peerURLs.contains($0) }
@@ -76,7 +84,7 @@ final class PeerDirectory: Sendable {
   }
 
   func urls(of id: NodeID) -> [String] {
-    current.withLock { state in state.roster.members.first { $0.id == id }?.peerURLs ?? [] }
+    current.withLock { state in hints[id].map { [$0] } ?? state.roster.members.first { $0.id == id }?.peerURLs ?? [] }
   }
 }
 

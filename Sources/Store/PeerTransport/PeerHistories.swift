@@ -8,8 +8,8 @@ public final class PeerHistories: Sendable {
   public let changes: AsyncStream<Void>
   private let continuation: AsyncStream<Void>.Continuation
   private let state: Mutex<HistoryGuard>
-  /// Where the member's status and its member list come from; nil until its network starts.
-  private let source: Mutex<(@Sendable () -> (ReplicaStatus, ClusterRoster)?)?> = Mutex(nil)
+  /// Where the member's status comes from; nil until its network starts.
+  private let source: Mutex<(@Sendable () -> ReplicaStatus?)?> = Mutex(nil)
   /// A copy of `HistoryGuard.isOpen`, which is read for each batch of messages.
   private let opened: Atomic<Bool> = Atomic(true)
 
@@ -20,16 +20,14 @@ public final class PeerHistories: Sendable {
 
   var isOpen: Bool { opened.load(ordering: .relaxed) }
 
-  func observe(_ source: @escaping @Sendable () -> (ReplicaStatus, ClusterRoster)?) {
+  func observe(_ source: @escaping @Sendable () -> ReplicaStatus?) {
     self.source.withLock { $0 = source }
   }
 
   /// Calls `body` with a guard that has seen the member's newest status.
   public func with<Answer: Sendable>(_ body: (inout HistoryGuard) -> Answer) -> Answer {
     state.withLock { historyGuard in
-      if let (status, roster) = source.withLock({ $0 })?() {
-        historyGuard.observe(status, roster: roster, now: ReplicaService.now)
-      }
+      if let status = source.withLock({ $0 })?() { historyGuard.observe(status, now: ReplicaService.now) }
       defer { opened.store(historyGuard.isOpen, ordering: .relaxed) }
       return body(&historyGuard)
     }

@@ -48,6 +48,9 @@ public final class PeerNetwork: PeerSender {
     public var listen: [(host: String, port: Int)]
     /// All members at the start, this one included, and where they listen.
     public var roster: ClusterRoster
+    /// The peer URLs of members that have moved while no quorum could record that. This member shows its own to those
+    /// that it dials.
+    public var hints: [NodeID: String] = [:]
     /// Nil for connections in the clear.
     public var security: Security?
     /// Nil admits everybody.
@@ -118,7 +121,7 @@ public final class PeerNetwork: PeerSender {
   /// - Parameter eventLoop: the loop to use, which must outlive the network; nil makes `threads` of them.
   public init(settings: Settings, eventLoop: (any EventLoop)? = nil, threads: Int = 1, log: Logger) {
     self.settings = settings
-    directory = PeerDirectory(settings.roster)
+    directory = PeerDirectory(settings.roster, hints: settings.hints)
     self.log = log
     sentSnapshots = SnapshotProgressLog(.sending, log: log)
     ownGroup = eventLoop == nil ? MultiThreadedEventLoopGroup(numberOfThreads: threads) : nil
@@ -141,7 +144,7 @@ public final class PeerNetwork: PeerSender {
     let settings = settings
     let directory = directory
     let log = log
-    settings.histories?.observe { status().map { ($0, directory.roster) } }
+    settings.histories?.observe(status)
     for address in settings.listen {
       let bootstrap = ServerBootstrap(group: loop, childGroup: group)
         .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -169,7 +172,7 @@ public final class PeerNetwork: PeerSender {
     }
     try await loop.submit { [self] in
       peers.value.receiver = receiver
-      adopt(settings.roster)
+      adopt(directory.reachable)
     }.get()
   }
 

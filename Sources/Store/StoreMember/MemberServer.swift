@@ -119,11 +119,15 @@ public struct MemberServer {
       roster: roster, security: tls.peerSecurity)
     peerSettings.admission = storeGuard?.peerAdmission
     peerSettings.founding = founding
+    if !configuration.peerHints.isEmpty {
+      peerSettings.hints = configuration.peerHints
+      peerSettings.hints[identity.member] = configuration.ownPeerURLs.first
+    }
     let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
     let histories: PeerHistories = PeerHistories(
       HistoryGuard(
-        identity, history: clusterHistory, roster: roster, hasEmptyLog: recovered.hasEmptyLog,
-        process: .random(in: 1 ... .max), electionTimeout: configuration.replica.electionTimeout))
+        identity, history: clusterHistory, members: recovered.newestMembers, hasEmptyLog: recovered.hasEmptyLog,
+        hasHadPeers: recovered.hasHadPeers, process: .random(in: 1 ... .max), electionTimeout: configuration.replica.electionTimeout))
     peerSettings.histories = histories
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
@@ -317,7 +321,7 @@ public struct MemberServer {
         return (origin, try open(origin))
       }
       try check(recovered, of: origin.identity.member)
-      if let history = try await start.settle(&recovered, of: origin, isOriginal: isOriginal, disk: disk) {
+      if let history = try await start.settle(&recovered, of: origin.identity, isOriginal: isOriginal, disk: disk) {
         return (origin.identity, history, recovered, disk)
       }
     }

@@ -8,20 +8,18 @@ import Testing
   private struct Member {
     var historyGuard: HistoryGuard
     var status = ReplicaStatus()
-    let roster: ClusterRoster
     var now = Instant(nanoseconds: 1)
 
     init(_ history: ClusterHistory = ClusterHistory(.founding, id: 0xA), voters: UInt64 = 3, hasEmptyLog: Bool = false) {
-      roster = ClusterRoster(
-        members: (1...voters).map { ClusterMember(id: NodeID($0), name: "m", peerURLs: ["u\($0)"], clientURLs: []) })
+      status.members = (1...voters).map { ClusterMember(id: NodeID($0), name: "m", peerURLs: ["u\($0)"], clientURLs: []) }
       historyGuard = HistoryGuard(
-        ClusterIdentity(cluster: 7, member: NodeID(1)), history: history, roster: roster, hasEmptyLog: hasEmptyLog,
+        ClusterIdentity(cluster: 7, member: NodeID(1)), history: history, members: status.members, hasEmptyLog: hasEmptyLog,
         process: 1, electionTimeout: .seconds(1))
     }
 
     mutating func pass(seconds: Int) {
       now = now.advanced(by: .seconds(seconds))
-      historyGuard.observe(status, roster: roster, now: now)
+      historyGuard.observe(status, now: now)
     }
 
     mutating func serve() { (status.leader, status.term, status.counters.leaderChanges) = (NodeID(1), Term(2), 1) }
@@ -80,6 +78,20 @@ import Testing
     #expect(member.meet(3, fork(replaces: false)) != .admitted)
     member.pass(seconds: 60)
     #expect(member.historyGuard.verdict == nil && member.historyGuard.foreignPeerCount == 0)
+  }
+
+  @Test("The member lists that a replay passes through don't count")
+  func formerMembers() {
+    var member = Member(voters: 1)
+    member.status.members = Member().status.members
+    for peer in UInt64(2)...3 { member.meet(peer, ClusterHistory(.founding, id: 0xC)) }
+    #expect(member.historyGuard.verdict == nil && member.historyGuard.foreignPeerCount == 0)
+  }
+
+  @Test(arguments: [true, false]) func anotherClusterIdHidesNoRestore(isRestored: Bool) {
+    var member = Member(ClusterHistory(isRestored ? .restore : .founding))
+    for peer in UInt64(2)...3 { member.meet(peer, own) { $0.identity.cluster = 8 } }
+    #expect(member.historyGuard.verdict == (isRestored ? .outnumbered(by: nil) : nil))
   }
 
   @Test func onlyAMajorityOfOtherFoundersStopsAMember() {

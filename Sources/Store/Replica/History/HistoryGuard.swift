@@ -33,7 +33,7 @@ public struct HistoryGuard: Sendable {
     /// Nil for a peer of an earlier release.
     public var standing: MemberStanding?
     public var isDialled: Bool
-    /// Whether the hello had the cluster's id and the id of the member that it reached.
+    /// Whether the hello had the id of the member that it reached. Without a standing, it must have had the cluster's too.
     public var isAddressed: Bool
     /// Whether the two have different `FoundingMark`s.
     public var isFoundedOtherwise: Bool
@@ -74,6 +74,11 @@ public struct HistoryGuard: Sendable {
       case .wiped, .superseded: 0
       }
     }
+
+    /// Whether the successor began by removing `member`.
+    public func removes(_ member: NodeID) -> Bool {
+      if case .replaced(let successor, _) = self { successor.leftBehind.contains(member) } else { false }
+    }
   }
 
   /// How long a returning member waits for a peer that has kept serving: a few of that peer's attempts to dial.
@@ -102,13 +107,14 @@ public struct HistoryGuard: Sendable {
   /// Once set, it stays, and the member admits nobody.
   public private(set) var verdict: Verdict?
   private var status: ReplicaStatus = ReplicaStatus()
-  private var roster: ClusterRoster
+  /// The newest member list. A member that catches up passes through those of the past, so this waits for the end of that.
+  private var members: [ClusterMember]
   private var now: Instant = .origin
-  /// Replaying the log brings back the member lists of the past, so the roster alone can't say this.
+  /// Whether the member's cluster has ever had another member.
   private var hasHadPeers: Bool
   /// The members that this one has dialled, and is connected to.
   private var connected: Set<NodeID> = []
-  /// The members at whose addresses the last answer came from another history of the same cluster id.
+  /// The members at whose addresses the last answer came from a related history.
   private var foreignMembers: Set<NodeID> = []
   private var foreignPeers: [NodeID: Instant] = [:]
   private var challenge: Challenge?
@@ -118,14 +124,15 @@ public struct HistoryGuard: Sendable {
 
   /// - Parameters:
   ///   - hasEmptyLog: see `RecoveredReplica.hasEmptyLog`.
+  ///   - hasHadPeers: whether the cluster has had other members than these.
   ///   - process: see `MemberStanding.process`.
   public init(
-    _ identity: ClusterIdentity, history: ClusterHistory, roster: ClusterRoster, hasEmptyLog: Bool,
-    process: UInt64, electionTimeout: Duration
+    _ identity: ClusterIdentity, history: ClusterHistory, members: [ClusterMember], hasEmptyLog: Bool,
+    hasHadPeers: Bool = false, process: UInt64, electionTimeout: Duration
   ) {
-    (self.identity, self.history, self.roster) = (identity, history, roster)
+    (self.identity, self.history, self.members) = (identity, history, members)
     (self.hasEmptyLog, self.process, self.electionTimeout) = (hasEmptyLog, process, electionTimeout)
-    hasHadPeers = roster.members.count > 1 || !roster.removed.isEmpty
+    self.hasHadPeers = hasHadPeers || members.count > 1
   }
 
   /// Whether the member reads its peers' messages.
@@ -137,7 +144,7 @@ public struct HistoryGuard: Sendable {
     var standing: MemberStanding = MemberStanding(identity, history: history)
     standing.servingTerm = status.leader == nil ? nil : status.term
     (standing.lastTerm, standing.isUndecided) = (status.lastTerm, !isOpen)
-    let listed: ClusterMember? = roster.members.first { $0.id == peer }
+    let listed: ClusterMember? = members.first { $0.id == peer }
     (standing.knowsPeerStarted, standing.process) = (listed?.name.isEmpty == false, process)
     if status.isReady, status.leader != nil, let url = listed?.peerURLs.first, url.utf8.count <= MemberStanding.longestURL {
       standing.peerURL = url
@@ -168,11 +175,13 @@ public struct HistoryGuard: Sendable {
   }
 
   /// Call this before each of the other events, and now and then.
-  public mutating func observe(_ status: ReplicaStatus, roster: ClusterRoster, now: Instant) {
-    (self.status, self.roster, self.now) = (status, roster, now)
-    hasHadPeers = hasHadPeers || roster.members.count > 1
-    // A member that catches up passes through the ids of the past.
-    if status.isReady { history.follow(logged: status.history) }
+  public mutating func observe(_ status: ReplicaStatus, now: Instant) {
+    (self.status, self.now) = (status, now)
+    if status.isReady {
+      history.follow(logged: status.history)
+      members = status.members
+    }
+    hasHadPeers = hasHadPeers || members.count > 1
     foreignPeers = foreignPeers.filter { $0.value.advanced(by: Self.foreignMemory) > now }
     foreignMembers.formIntersection(foreignPeers.keys)
     settleChallenge()
@@ -210,7 +219,7 @@ public struct HistoryGuard: Sendable {
       return "member \(identity.member) has already been bootstrapped, and has lost its data"
     }
     if meeting.isDialled, !other.peerURL.isEmpty,
-      roster.members.contains(where: { $0.id == identity.member && !$0.peerURLs.contains(other.peerURL) })
+      members.contains(where: { $0.id == identity.member && !$0.peerURLs.contains(other.peerURL) })
     {
       otherURL = other.peerURL
     }
@@ -225,16 +234,19 @@ public struct HistoryGuard: Sendable {
 
   private mutating func refuse(_ meeting: Meeting, own: MemberStanding) -> Admission {
     let other: MemberStanding? = meeting.standing
-    let isNamesake: Bool = other.map { $0.identity.cluster == identity.cluster } ?? true
+    // Any other peer is a cluster at a wrong address, of which the transport warns as etcd does.
+    let isRelated: Bool = other.map(own.isRelated) ?? true
     if other == nil, !meeting.isDialled, history.replacesAncestors, history.leftBehind.contains(meeting.peer) {
       return .removed
     }
     let reason: String =
       "member \(identity.member) is in \(history), and its peer \(other?.identity.member ?? meeting.peer) in "
       + (other.map { "\($0.history)" } ?? "another history")
-    if isNamesake || other?.history.descends(from: history) == true { report(meeting.peer, reason) }
-    if meeting.isDialled, roster.members.contains(where: { $0.id == meeting.peer }) {
-      if isNamesake { foreignMembers.insert(meeting.peer) } else { foreignMembers.remove(meeting.peer) }
+    let isListed: Bool = members.contains { $0.id == meeting.peer }
+    if isRelated, isListed || !meeting.isDialled { report(meeting.peer, reason) }
+    if meeting.isDialled {
+      guard isListed else { return .refused(reason) }
+      if isRelated { foreignMembers.insert(meeting.peer) } else { foreignMembers.remove(meeting.peer) }
       if let other, other.replaces(own) { meetSuccessor(other.history, at: meeting.peer) }
       if isMajority(foreignMembers) {
         verdict = .outnumbered(by: history.id != 0 && other?.history.id != 0 ? other?.history : nil)
@@ -271,7 +283,7 @@ public struct HistoryGuard: Sendable {
     if !challenge.isReturning, status.leader != nil, isMajority(connected.union([identity.member])) {
       outlive(challenge.successor)
     }
-    if history.hasOutlived(challenge.successor) || !roster.members.contains(where: { $0.id == challenge.peer }) {
+    if history.hasOutlived(challenge.successor) || !members.contains(where: { $0.id == challenge.peer }) {
       self.challenge = nil
     } else if now >= challenge.deadline {
       verdict = verdict ?? .replaced(by: challenge.successor, at: challenge.peer)
@@ -288,8 +300,8 @@ public struct HistoryGuard: Sendable {
 
   private var hasServed: Bool { status.counters.leaderChanges > 0 }
 
-  private func isMajority(_ members: Set<NodeID>) -> Bool {
-    let voters: [ClusterMember] = roster.members.filter { !$0.isLearner }
-    return voters.count { members.contains($0.id) } > voters.count / 2
+  private func isMajority(_ ids: Set<NodeID>) -> Bool {
+    let voters: [ClusterMember] = members.filter { !$0.isLearner }
+    return voters.count { ids.contains($0.id) } > voters.count / 2
   }
 }

@@ -65,13 +65,21 @@ public struct MemberStanding: Sendable, Equatable {
       || other.history.id == 0 && history.forkedBy == other.identity.member
   }
 
+  /// Whether two members of different histories may come from one cluster. A restore can change the cluster's id, and
+  /// knows no parent if etcd or an earlier release took the snapshot, so a member that was just restored suspects everybody.
+  func isRelated(to other: MemberStanding) -> Bool {
+    identity.cluster == other.identity.cluster || history.descends(from: other.history)
+      || other.history.descends(from: history) || history.cause == .restore && history.id == 0
+  }
+
   /// Whether this member's history has taken the place of that of `other`.
   func replaces(_ other: MemberStanding) -> Bool {
     // Restored founders have no id until a quorum of them has met.
     guard history.id != 0, history.replacesAncestors else { return false }
     if history.descends(from: other.history) { return true }
-    // Where either id is unknown, the member's id must do. A restore uses members' ids again.
-    return (other.history.id == 0 || history.ancestors.isEmpty) && other.history.cause != .restore
+    // Where either id is unknown, the member's id must do. A restore uses members' ids again, but has no entries yet.
+    return (other.history.id == 0 || history.ancestors.isEmpty)
+      && (other.history.cause != .restore || other.lastTerm > Term(1))
       && identity.cluster == other.identity.cluster && history.leftBehind.contains(other.identity.member)
   }
 

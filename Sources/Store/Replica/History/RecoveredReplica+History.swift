@@ -21,9 +21,11 @@ extension RecoveredReplica {
   /// - Parameters:
   ///   - saved: what `HistoryFiles` has for this member.
   ///   - drawn: a random id, which a member takes that has no peers to agree with.
-  public func history(saved: ClusterHistory?, isJoining: Bool, drawn: UInt64, disk: ReplicaDisk) -> ClusterHistory {
+  public func history(saved: ClusterHistory?, drawn: UInt64, disk: ReplicaDisk) -> ClusterHistory {
+    // A member that joins begins as a learner.
+    let isFounder: Bool = isNew && raftStart.snapshot.membership.isVoter(disk.identity.member)
     // Files that a new member finds are left from another one.
-    var history: ClusterHistory = (isNew ? nil : saved) ?? ClusterHistory(isNew && !isJoining ? .founding : .unknown)
+    var history: ClusterHistory = (isNew ? nil : saved) ?? ClusterHistory(isFounder ? .founding : .unknown)
     // Only a member that has caught up saves its position. Any other may have the id of an ancestor in its log.
     if history.id == 0, let position = lastPosition(on: disk) {
       history.follow(logged: state(through: max(position.index, raftStart.hardState.commit)).cluster.history)
@@ -71,6 +73,12 @@ extension RecoveredReplica {
     try HistoryFiles(in: disk.directory, on: disk.fileSystem).begin(history, of: disk.identity)
     return (history, try standAlone(disk.identity, history: id, disk: disk))
   }
+
+  /// The members at the end of the log. Unlike `roster`, this has none that the log removes.
+  public var newestMembers: [ClusterMember] { state().cluster.members }
+
+  /// Whether the cluster has removed a member.
+  public var hasHadPeers: Bool { !state().cluster.removed.isEmpty }
 
   /// Whether the log names no other member.
   public func isAlone(_ member: NodeID) -> Bool {

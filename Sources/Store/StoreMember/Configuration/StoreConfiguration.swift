@@ -30,6 +30,8 @@ public struct StoreConfiguration: Sendable {
   public var discovery: StoreDiscovery?
   /// `--force-new-cluster`: whether the member drops the other members and continues alone.
   public var forcesNewCluster: Bool = false
+  /// `--peer-hints`.
+  public var peerHints: [NodeID: String] = [:]
   public var clusterToken: String = "etcd-cluster"
   public var replica: ReplicaSettings = {
     var settings: ReplicaSettings = ReplicaSettings()

@@ -10,11 +10,12 @@ struct HistoryAdvice {
     directory = Disk.realPath(configuration.dataDirectory) ?? configuration.dataDirectory
   }
 
-  static func reason(for verdict: HistoryGuard.Verdict, among members: [ClusterMember]) -> String {
+  static func reason(for verdict: HistoryGuard.Verdict, of member: NodeID, among members: [ClusterMember]) -> String {
     switch verdict {
     case .replaced(let successor, let peer):
       let url: String = members.first { $0.id == peer }?.peerURLs.first ?? "the address of member \(peer)"
       return "its cluster was replaced by \(successor), which runs at \(url)"
+        + (verdict.removes(member) ? " and has removed this member" : "")
     case .outnumbered(let other?): return "\(otherState), and are in \(other)"
     case .outnumbered(nil):
       return "\(otherState). 'snapshot restore' creates a new cluster: restore every member from the same file, with the "

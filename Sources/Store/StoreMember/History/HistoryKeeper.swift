@@ -1,3 +1,4 @@
+import Linux
 import Logging
 import PeerTransport
 import Persistence
@@ -63,12 +64,15 @@ actor HistoryKeeper {
   }
 
   private func failure(for verdict: HistoryGuard.Verdict) -> ReplicaFailure {
-    let reason: String = HistoryAdvice.reason(for: verdict, among: replica.status.members)
+    let reason: String = HistoryAdvice.reason(for: verdict, of: replica.identity.member, among: replica.status.members)
     guard let successor = verdict.successor else { return ReplicaFailure(reason) }
     do { try start.files.standDown(to: successor, because: reason) } catch {
       start.repair.log.error("cannot record that this member stands down: {error}", metadata: ["error": "\(error)"])
     }
-    return ReplicaFailure(HistoryAdvice(start.repair.configuration).stoodDown(because: reason))
+    // As in etcd, a member that was removed exits with status 0. `martlet up` would take that for its machine's removal.
+    return ReplicaFailure(
+      HistoryAdvice(start.repair.configuration).stoodDown(because: reason),
+      isRemoval: verdict.removes(replica.identity.member) && !Supervision.isSupervised)
   }
 
   /// See `HistoryGuard.takeOtherURL`.

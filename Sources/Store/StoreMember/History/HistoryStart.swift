@@ -1,3 +1,4 @@
+import Linux
 import Logging
 import PeerTransport
 import Persistence
@@ -29,13 +30,12 @@ struct HistoryStart {
   /// Returns the history, which is then saved; nil if the member's files were put aside, and must be opened again.
   ///
   /// - Parameter isOriginal: whether the files are known to be no copy.
-  func settle(_ recovered: inout RecoveredReplica, of origin: StoreOrigin, isOriginal: Bool, disk: ReplicaDisk)
+  func settle(_ recovered: inout RecoveredReplica, of identity: ClusterIdentity, isOriginal: Bool, disk: ReplicaDisk)
     async throws -> ClusterHistory?
   {
-    let identity: ClusterIdentity = origin.identity
     let saved: ClusterHistory? = try savedHistory(of: identity)
     let history: ClusterHistory = recovered.history(
-      saved: saved, isJoining: origin.isJoining, drawn: .random(in: 1 ... .max), disk: disk)
+      saved: saved, drawn: .random(in: 1 ... .max), disk: disk)
     let standing: MemberStanding = MemberStanding(identity, history: history)
     let peers: [ClusterMember] = recovered.peers(in: history, disk: disk)
     let loss: RecoveredReplica.Loss? = recovered.loss(in: history, isSalvaged: try files.isSalvaged(), disk: disk)
@@ -48,9 +48,12 @@ struct HistoryStart {
       return try await fork(&recovered, from: standing, by: .salvage, peers, disk)
     } else if let loss {
       if try await rejoin(peers, as: standing, mustWait: loss == .forgotPeers, disk) { return nil }
-    } else if let url = await original(of: standing, in: recovered.roster) {
-      guard peers.isEmpty else { throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url)) }
-      return try await fork(&recovered, from: standing, by: .copy, peers, disk)
+    } else if let url = formerURL(of: identity.member, in: recovered) {
+      if await runsOriginal(of: standing, at: url) {
+        guard peers.isEmpty else { throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url)) }
+        return try await fork(&recovered, from: standing, by: .copy, peers, disk)
+      }
+      if !peers.isEmpty, !Supervision.isSupervised { warnOfMove(of: identity.member, from: url) }
     }
     // A full disk must not keep a member from starting, and `HistoryKeeper` tries again.
     if history != saved { try? files.save(history, of: identity) }
@@ -145,13 +148,29 @@ struct HistoryStart {
     }
   }
 
-  /// The URL at which the member that these files are a copy of runs; nil if there is none. This process isn't listening
-  /// yet, so whoever answers in its name is another.
-  private func original(of standing: MemberStanding, in roster: ClusterRoster) async -> String? {
-    guard let own = roster.members.first(where: { $0.id == standing.identity.member }),
-      Set(own.peerURLs).isDisjoint(with: configuration.ownPeerURLs), let url = own.peerURLs.first,
-      let other = await PeerInquiry.standing(at: url, showing: standing, security: repair.security, timeout: .seconds(1))
-    else { return nil }
-    return other.identity == standing.identity && other.history.isSame(as: standing.history) ? url : nil
+  /// The member's URL in its log, if its flags have another.
+  private func formerURL(of member: NodeID, in recovered: RecoveredReplica) -> String? {
+    recovered.newestMembers.first { $0.id == member && Set($0.peerURLs).isDisjoint(with: configuration.ownPeerURLs) }?
+      .peerURLs.first
+  }
+
+  /// This process isn't listening yet, so whoever answers in its name is another.
+  private func runsOriginal(of standing: MemberStanding, at url: String) async -> Bool {
+    let other: MemberStanding? = await PeerInquiry.standing(
+      at: url, showing: standing, security: repair.security, timeout: .seconds(1))
+    return other?.identity == standing.identity && other?.history.isSame(as: standing.history) == true
+  }
+
+  private func warnOfMove(of member: NodeID, from url: String) {
+    // A member's first flags may be left out at later starts.
+    guard configuration.ownPeerURLs != ["http://localhost:2380"] else { return }
+    log.warning(
+      """
+      this member's log has it at {former}, where its peers dial it. If it has moved, run 'etcdctl member update {member} \
+      --peer-urls {urls}' at a member that serves; if most members have moved, first start them with --peer-hints
+      """,
+      metadata: [
+        "former": "\(url)", "member": "\(member)", "urls": "\(configuration.ownPeerURLs.joined(separator: ","))",
+      ])
   }
 }

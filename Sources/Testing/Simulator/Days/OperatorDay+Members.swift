@@ -17,7 +17,7 @@ extension OperatorDay {
       directory: Self.directory, identity: data.identity, founders: site.flags.members, isJoining: site.flags.isJoining,
       fileSystem: data.disk, logSettings: Self.logSettings)
     var history: ClusterHistory = recovered.history(
-      saved: try files.load()?.history, isJoining: site.flags.isJoining, drawn: random.next() | 1, disk: disk)
+      saved: try files.load()?.history, drawn: random.next() | 1, disk: disk)
     let loss: RecoveredReplica.Loss? = recovered.loss(in: history, isSalvaged: try files.isSalvaged(), disk: disk)
     if isForced || loss != nil {
       let standing: MemberStanding = MemberStanding(data.identity, history: history)
@@ -43,8 +43,8 @@ extension OperatorDay {
         identity: data.identity, settings: settings, recovered: recovered, now: now, sequenceBase: nextNumber() << 32,
         random: random.split()),
       historyGuard: HistoryGuard(
-        data.identity, history: history, roster: recovered.roster, hasEmptyLog: recovered.hasEmptyLog,
-        process: nextNumber(), electionTimeout: settings.electionTimeout), disk: disk,
+        data.identity, history: history, members: recovered.newestMembers, hasEmptyLog: recovered.hasEmptyLog,
+        hasHadPeers: recovered.hasHadPeers, process: nextNumber(), electionTimeout: settings.electionTimeout), disk: disk,
       mark: try FoundingMark.read(from: Self.directory, member: data.identity.member, on: data.disk),
       roster: recovered.roster)
     process.core.campaignIfAlone()
@@ -112,7 +112,7 @@ extension OperatorDay {
   }
 
   private func observe(_ process: SimulatedSite.Process) {
-    process.historyGuard.observe(process.status, roster: process.roster, now: now)
+    process.historyGuard.observe(process.status, now: now)
   }
 
   private func barrier(at url: String, for site: SimulatedSite, as standing: MemberStanding) throws -> ClusterPosition? {

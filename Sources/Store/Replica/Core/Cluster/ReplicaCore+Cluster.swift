@@ -200,7 +200,7 @@ extension ReplicaFailure {
     "the member has been permanently removed from the cluster; to use this machine again, add it as a new "
       + "member and start it with a new data directory", isRemoval: true)
 
-  private init(_ description: String, isRemoval: Bool) {
+  public init(_ description: String, isRemoval: Bool) {
     self.init(description)
     self.isRemoval = isRemoval
   }
