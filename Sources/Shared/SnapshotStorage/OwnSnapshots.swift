@@ -12,8 +12,8 @@ public struct OwnSnapshots {
   let idDirectory: String
   let folder: String
 
-  /// Gives up the list, for a data directory that begins a new history. It may be a copy, whose original still owns those
-  /// snapshots.
+  /// Gives up the list, for a data directory that begins a new history. It may be a copy, whose original still owns
+  /// those snapshots.
   public static func forget(in idDirectory: String) throws {
     let path: String = "\(idDirectory)/\(fileName)"
     if try Disk.isPresent(path) { try FileManager.default.removeItem(atPath: path) }

@@ -30,7 +30,9 @@ final class PeerDirectory: Sendable {
     current.withLock { state in
       var members = state.roster.members
       for (position, member) in members.enumerated() {
-        if let hint = hints[member.id], !member.peerURLs.contains(hint) { members[position].peerURLs.insert(hint, at: 0) }
+        if let hint = hints[member.id], !member.peerURLs.contains(hint) {
+          members[position].peerURLs.insert(hint, at: 0)
+        }
       }
       for one in state.introduced {
         if let position = members.firstIndex(where: { $0.id == one.id }) {

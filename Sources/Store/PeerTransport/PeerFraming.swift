@@ -36,7 +36,8 @@ package struct PeerHello: Equatable, Sendable {
   var standing: MemberStanding?
 
   package init(
-    cluster: UInt64, from: NodeID, to: NodeID, urls: [String] = [], founding: UInt64 = 0, standing: MemberStanding? = nil
+    cluster: UInt64, from: NodeID, to: NodeID, urls: [String] = [], founding: UInt64 = 0,
+    standing: MemberStanding? = nil
   ) {
     (self.founding, self.standing) = (founding, standing)
     self.cluster = cluster

@@ -127,7 +127,8 @@ public struct MemberServer {
     let histories: PeerHistories = PeerHistories(
       HistoryGuard(
         identity, history: clusterHistory, members: recovered.newestMembers, hasEmptyLog: recovered.hasEmptyLog,
-        hasHadPeers: recovered.hasHadPeers, process: .random(in: 1 ... .max), electionTimeout: configuration.replica.electionTimeout))
+        hasHadPeers: recovered.hasHadPeers, process: .random(in: 1 ... .max),
+        electionTimeout: configuration.replica.electionTimeout))
     peerSettings.histories = histories
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
@@ -317,7 +318,8 @@ public struct MemberServer {
       let (origin, disk): (StoreOrigin, ReplicaDisk)
       var recovered: RecoveredReplica
       (origin, (recovered, disk)) = try await start.repair.repairingIfNeeded {
-        let origin = try await StoreOrigin.find(for: configuration, security: start.repair.security, admission: admission)
+        let origin = try await StoreOrigin.find(
+          for: configuration, security: start.repair.security, admission: admission)
         return (origin, try open(origin))
       }
       try check(recovered, of: origin.identity.member)
@@ -332,9 +334,9 @@ public struct MemberServer {
     if !recovered.isNew, let refusal = configuration.replica.levels.refusal(of: recovered.level) {
       throw StartFailure("\(refusal)")
     }
-    let roster: ClusterRoster = recovered.roster
-    guard !roster.removed.contains(member) else { throw StartFailure(cause: ReplicaFailure.removed) }
-    if let warning = try StoreOrigin.checkOwner(member, among: roster.members, configuration) {
+    let known: ClusterRoster = recovered.roster
+    guard !known.removed.contains(member) else { throw StartFailure(cause: ReplicaFailure.removed) }
+    if let warning = try StoreOrigin.checkOwner(member, among: known.members, configuration) {
       log.warning("{warning}", metadata: ["msg": "check the configuration", "warning": "\(warning)"])
     }
   }

@@ -74,7 +74,8 @@ struct StoreOrigin: Sendable {
     guard origin.members.count == 1, !Supervision.isSupervised else { return }
     var settings: PeerNetwork.Settings = PeerNetwork.Settings(
       cluster: origin.identity.cluster, member: origin.identity.member,
-      listen: configuration.listenPeers.map { ($0.host, $0.port) }, roster: ClusterRoster(members: []), security: security)
+      listen: configuration.listenPeers.map { ($0.host, $0.port) }, roster: ClusterRoster(members: []),
+      security: security)
     settings.admission = admission
     guard let (peer, urls) = await FormerPeers.awaitCall(settings) else { return }
     throw StartFailure(

@@ -40,7 +40,8 @@ import Testing
 
   @Test("A hello with a standing gets one back, except from a member that can't read it")
   func standings() throws {
-    let standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(1)), history: ClusterHistory(.restore, id: 5))
+    let standing = MemberStanding(
+      ClusterIdentity(cluster: 7, member: NodeID(1)), history: ClusterHistory(.restore, id: 5))
     let hello = PeerHello(cluster: 7, from: NodeID(1), to: NodeID(2), founding: 77, standing: standing)
     var bytes = ByteBuffer()
     hello.write(into: &bytes)

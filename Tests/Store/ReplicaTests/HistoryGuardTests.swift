@@ -10,10 +10,14 @@ import Testing
     var status = ReplicaStatus()
     var now = Instant(nanoseconds: 1)
 
-    init(_ history: ClusterHistory = ClusterHistory(.founding, id: 0xA), voters: UInt64 = 3, hasEmptyLog: Bool = false) {
-      status.members = (1...voters).map { ClusterMember(id: NodeID($0), name: "m", peerURLs: ["u\($0)"], clientURLs: []) }
+    init(_ history: ClusterHistory = ClusterHistory(.founding, id: 0xA), voters: UInt64 = 3, hasEmptyLog: Bool = false)
+    {
+      status.members = (1...voters).map {
+        ClusterMember(id: NodeID($0), name: "m", peerURLs: ["u\($0)"], clientURLs: [])
+      }
       historyGuard = HistoryGuard(
-        ClusterIdentity(cluster: 7, member: NodeID(1)), history: history, members: status.members, hasEmptyLog: hasEmptyLog,
+        ClusterIdentity(cluster: 7, member: NodeID(1)), history: history, members: status.members,
+        hasEmptyLog: hasEmptyLog,
         process: 1, electionTimeout: .seconds(1))
     }
 
@@ -67,7 +71,8 @@ import Testing
     member.serve()
     if hasQuorum { member.meet(2, own) }
     member.meet(3, fork())
-    #expect(member.historyGuard.foreignPeerCount == 1 && member.historyGuard.takeWarnings().count == (hasQuorum ? 2 : 1))
+    #expect(
+      member.historyGuard.foreignPeerCount == 1 && member.historyGuard.takeWarnings().count == (hasQuorum ? 2 : 1))
     member.pass(seconds: 10)
     #expect((member.historyGuard.verdict == nil) == hasQuorum)
   }
@@ -108,7 +113,9 @@ import Testing
   func loneFounder() {
     var member = Member(voters: 1)
     let former = ClusterHistory(.founding, id: 0xC)
-    func serving(_ standing: inout MemberStanding) { (standing.servingTerm, standing.knowsPeerStarted) = (Term(5), true) }
+    func serving(_ standing: inout MemberStanding) {
+      (standing.servingTerm, standing.knowsPeerStarted) = (Term(5), true)
+    }
     member.meet(2, former, isDialled: false) { $0.knowsPeerStarted = true }
     member.meet(2, ClusterHistory(.copy, id: 0xB, ancestors: [0xA]), isDialled: false, serving)
     #expect(member.historyGuard.verdict == nil)
@@ -122,7 +129,7 @@ import Testing
     #expect(member.historyGuard.history.id == 0xA && member.historyGuard.verdict == (hasRun ? .wiped : nil))
   }
 
-  @Test func aMemberThatMissedANewIdIsLetIn() {
+  @Test func aMemberWithAFormerIdIsLetIn() {
     var (member, redrawn) = (Member(), own)
     redrawn.follow(logged: 0xD)
     #expect(member.meet(2, redrawn) == .admitted)
@@ -135,7 +142,8 @@ import Testing
   func earlierReleases() {
     for replaces in [true, false] {
       var member = Member(
-        own.forked(.forceNewCluster, id: 0xB, by: NodeID(1), leaving: [NodeID(2)], replacesAncestors: replaces), voters: 1)
+        own.forked(.forceNewCluster, id: 0xB, by: NodeID(1), leaving: [NodeID(2)], replacesAncestors: replaces),
+        voters: 1)
       let admission = member.meet(2, nil, isDialled: false)
       #expect(admission != .admitted && (admission == .removed) == replaces)
       #expect(member.meet(9, nil, isDialled: false) == .admitted, "a member that was added since")

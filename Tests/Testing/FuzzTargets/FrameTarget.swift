@@ -67,5 +67,7 @@ func frameSeeds() -> [[UInt8]] {
   let history = ClusterHistory(.restore, id: 5, ancestors: [4, 3])
   let standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(1)), history: history)
   PeerHello(cluster: 7, from: NodeID(1), to: NodeID(2), standing: standing).write(into: &introduction)
-  return [Array(introduction.readableBytesView)] + [connection(messages.prefix(0)), connection(messages.prefix(5)), connection(messages.dropFirst(5))]
+  return [Array(introduction.readableBytesView)] + [
+    connection(messages.prefix(0)), connection(messages.prefix(5)), connection(messages.dropFirst(5)),
+  ]
 }

@@ -19,7 +19,9 @@ struct MemberHistoryCommand: ParsableCommand {
     }
     print("member \(identity.member) of cluster \(String(identity.cluster, radix: 16)) is in \(history)")
     if !history.replacesAncestors { print("it began beside its original, which it doesn't replace") }
-    for (title, ids) in [("former ids", history.formerIDs), ("ancestors", history.ancestors), ("outlived", history.outlived)]
+    for (title, ids) in [
+      ("former ids", history.formerIDs), ("ancestors", history.ancestors), ("outlived", history.outlived),
+    ]
     where !ids.isEmpty {
       print("\(title): \(ids.map(\.historyText).joined(separator: " "))")
     }
@@ -30,7 +32,8 @@ struct MemberHistoryCommand: ParsableCommand {
 /// `martlet util reinstate`: an operator overrules a member that has stood down.
 struct ReinstateMemberCommand: ParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
-    commandName: "reinstate", abstract: "Let a member start again that has stood down because its cluster was replaced.",
+    commandName: "reinstate",
+    abstract: "Let a member start again that has stood down because its cluster was replaced.",
     discussion: """
       Stop the cluster that replaced it first, or both will serve. Run this for each member that has stood down.
 
@@ -42,7 +45,8 @@ struct ReinstateMemberCommand: ParsableCommand {
 
   func run() throws {
     let hadStoodDown: Bool = try HistoryFiles(ofMemberIn: dataDir).reinstate()
-    print(hadStoodDown ? "reinstated \(dataDir); start the member again" : "the member of \(dataDir) has not stood down")
+    print(
+      hadStoodDown ? "reinstated \(dataDir); start the member again" : "the member of \(dataDir) has not stood down")
   }
 }
 

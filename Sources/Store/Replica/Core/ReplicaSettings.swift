@@ -32,8 +32,8 @@ public struct ReplicaSettings: Sendable {
   /// How long the feature level stays after all members know a higher one. Unless this is zero, the shell measures the
   /// time and calls `finalizeUpgrade`.
   public var upgradeHold: Duration = .zero
-  /// Whether a member that has never started keeps the feature level from rising. It may be of an earlier release, but a
-  /// cluster at the first level has no history id and no archive.
+  /// Whether a member that has never started keeps the feature level from rising. It may be of an earlier release, but
+  /// a cluster at the first level has no history id and no archive.
   public var waitsForUnstartedMembers: Bool = true
   /// The id that the member proposes for a history that has none in the log; zero proposes nothing.
   public var historyID: UInt64 = 0

@@ -19,8 +19,8 @@ import Primitives
 //
 // A peer of the member's own history that serves, or has outlived the successor, keeps the member from standing down.
 //
-// The one call that counts comes from a serving cluster, to a founder that it has seen run and that has never served with
-// a peer. Such a founder has lost its disk and begun again from its flags, which may name no address to dial.
+// The one call that counts comes from a serving cluster, to a founder that it has seen run and that has never served
+// with a peer. Such a founder has lost its disk and begun again from its flags, which may name no address to dial.
 //
 // What is left out: threads, clocks and I/O, which belong to `HistoryKeeper` and to the simulator.
 
@@ -33,7 +33,8 @@ public struct HistoryGuard: Sendable {
     /// Nil for a peer of an earlier release.
     public var standing: MemberStanding?
     public var isDialled: Bool
-    /// Whether the hello had the id of the member that it reached. Without a standing, it must have had the cluster's too.
+    /// Whether the hello had the id of the member that it reached. Without a standing, it must have had the cluster's
+    /// too.
     public var isAddressed: Bool
     /// Whether the two have different `FoundingMark`s.
     public var isFoundedOtherwise: Bool
@@ -65,8 +66,8 @@ public struct HistoryGuard: Sendable {
     /// Another process runs as this member, at the URL that the cluster has for it.
     case superseded(at: String)
 
-    /// The id of the history that the member stands down to, or zero for its own. Nil if the member only stops, and looks
-    /// again at its next start.
+    /// The id of the history that the member stands down to, or zero for its own. Nil if the member only stops, and
+    /// looks again at its next start.
     public var successor: UInt64? {
       switch self {
       case .replaced(let other, _), .foundedAgain(let other): other.id
@@ -107,7 +108,7 @@ public struct HistoryGuard: Sendable {
   /// Once set, it stays, and the member admits nobody.
   public private(set) var verdict: Verdict?
   private var status: ReplicaStatus = ReplicaStatus()
-  /// The newest member list. A member that catches up passes through those of the past, so this waits for the end of that.
+  /// The newest member list, never one of the earlier lists that a member passes through while it catches up.
   private var members: [ClusterMember]
   private var now: Instant = .origin
   /// Whether the member's cluster has ever had another member.
@@ -146,20 +147,23 @@ public struct HistoryGuard: Sendable {
     (standing.lastTerm, standing.isUndecided) = (status.lastTerm, !isOpen)
     let listed: ClusterMember? = members.first { $0.id == peer }
     (standing.knowsPeerStarted, standing.process) = (listed?.name.isEmpty == false, process)
-    if status.isReady, status.leader != nil, let url = listed?.peerURLs.first, url.utf8.count <= MemberStanding.longestURL {
+    if status.isReady, status.leader != nil, let url = listed?.peerURLs.first,
+      url.utf8.count <= MemberStanding.longestURL
+    {
       standing.peerURL = url
     }
     return standing
   }
 
-  /// Whether to believe a peer that says this member was removed. A copy that an earlier release has forced into a cluster
-  /// of its own says so too, but a member that was really removed soon has no leader.
+  /// Whether to believe a peer that says this member was removed. A copy that an earlier release has forced into a
+  /// cluster of its own says so too, but a member that was really removed soon has no leader.
   public func believesRemoval(from standing: MemberStanding?) -> Bool { standing != nil || status.leader == nil }
 
   public mutating func takeWarnings() -> [ReplicaWarning] { exchange(&warnings, with: []) }
 
-  /// A peer whose leader's term is below `lastTerm`, that of this member's last entry. Either that leader is deposed and
-  /// will soon notice, or the majority has lost what this member has. A barrier in a term below `lastTerm` proves the loss.
+  /// A peer whose leader's term is below `lastTerm`, that of this member's last entry. Either that leader is deposed
+  /// and will soon notice, or the majority has lost what this member has. A barrier in a term below `lastTerm` proves
+  /// the loss.
   public mutating func takeSuspicion() -> (peer: NodeID, lastTerm: Term)? { suspicion.take() }
 
   /// A URL that a serving peer has for this member, and that the member's own log lacks. Either the member was moved
@@ -273,7 +277,8 @@ public struct HistoryGuard: Sendable {
   private mutating func meetSuccessor(_ successor: ClusterHistory, at peer: NodeID) {
     guard challenge == nil, !history.hasOutlived(successor) else { return }
     let timeout: Duration = hasServed ? electionTimeout * Self.electionsForQuorum : Self.returnTimeout
-    challenge = Challenge(successor: successor, peer: peer, deadline: now.advanced(by: timeout), isReturning: !hasServed)
+    challenge = Challenge(
+      successor: successor, peer: peer, deadline: now.advanced(by: timeout), isReturning: !hasServed)
     settleChallenge()
   }
 

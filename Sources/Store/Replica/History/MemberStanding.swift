@@ -66,7 +66,8 @@ public struct MemberStanding: Sendable, Equatable {
   }
 
   /// Whether two members of different histories may come from one cluster. A restore can change the cluster's id, and
-  /// knows no parent if etcd or an earlier release took the snapshot, so a member that was just restored suspects everybody.
+  /// knows no parent if etcd or an earlier release took the snapshot, so a member that was just restored suspects
+  /// everybody.
   func isRelated(to other: MemberStanding) -> Bool {
     identity.cluster == other.identity.cluster || history.descends(from: other.history)
       || other.history.descends(from: history) || history.cause == .restore && history.id == 0

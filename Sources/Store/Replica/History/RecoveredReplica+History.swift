@@ -12,7 +12,8 @@ extension RecoveredReplica {
     /// A majority of the peers may replace its files. If none answers, the member goes on, and waits for one like any
     /// voter.
     case amongPeers
-    /// Its log has forgotten the peers, so it would elect itself. It must wait until a majority of them replaces its files.
+    /// Its log has forgotten the peers, so it would elect itself. It must wait until a majority of them replaces its
+    /// files.
     case forgotPeers
   }
 
@@ -36,7 +37,8 @@ extension RecoveredReplica {
 
   /// Nil if the log has lost nothing. Blocks.
   ///
-  /// - Parameter isSalvaged: whether `util salvage` has cut the log. A log that has forgotten its peers shows that itself.
+  /// - Parameter isSalvaged: whether `util salvage` has cut the log. A log that has forgotten its peers shows that
+  ///   itself.
   public func loss(in history: ClusterHistory, isSalvaged: Bool, disk: ReplicaDisk) -> Loss? {
     guard !isRepairing else { return nil }
     let (own, logged): (NodeID, (cluster: ClusterState, membership: Membership)) = (disk.identity.member, state())
@@ -68,7 +70,7 @@ extension RecoveredReplica {
     let history: ClusterHistory = parent.forked(
       cause, id: id, by: disk.identity.member, leaving: peers(in: parent, disk: disk).map(\.id),
       replacesAncestors: replacesParent)
-    // The file comes first. With the new log and the old file, the member would tell its former peers that they were
+    // The file comes first. With the new log and the old file, the member would refuse its former peers as
     // removed.
     try HistoryFiles(in: disk.directory, on: disk.fileSystem).begin(history, of: disk.identity)
     return (history, try standAlone(disk.identity, history: id, disk: disk))

@@ -18,12 +18,12 @@ struct HistoryAdvice {
         + (verdict.removes(member) ? " and has removed this member" : "")
     case .outnumbered(let other?): return "\(otherState), and are in \(other)"
     case .outnumbered(nil):
-      return "\(otherState). 'snapshot restore' creates a new cluster: restore every member from the same file, with the "
-        + "same release. To replace this member alone, remove it with 'etcdctl member remove', move its data directory "
-        + "aside and add it again"
+      return "\(otherState). 'snapshot restore' creates a new cluster: restore every member from the same file, "
+        + "with the same release. To replace this member alone, remove it with 'etcdctl member remove', move its data "
+        + "directory aside and add it again"
     case .foundedAgain(let other):
-      return "it has founded a cluster alone, but belongs to one that serves, in \(other). It has probably lost its data "
-        + "directory. The writes that it has acknowledged since are only in its own files"
+      return "it has founded a cluster alone, but belongs to one that serves, in \(other). It has probably lost its "
+        + "data directory. The writes that it has acknowledged since are only in its own files"
     case .superseded(let url): return "a copy of it has taken its place in the cluster, and runs at \(url)"
     case .wiped: return "it has already been bootstrapped, but its data directory was empty or newly restored"
     }

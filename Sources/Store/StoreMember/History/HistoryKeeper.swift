@@ -69,7 +69,8 @@ actor HistoryKeeper {
     do { try start.files.standDown(to: successor, because: reason) } catch {
       start.repair.log.error("cannot record that this member stands down: {error}", metadata: ["error": "\(error)"])
     }
-    // As in etcd, a member that was removed exits with status 0. `martlet up` would take that for its machine's removal.
+    // As in etcd, a member that was removed exits with status 0. `martlet up` would take that for its machine's
+    // removal.
     return ReplicaFailure(
       HistoryAdvice(start.repair.configuration).stoodDown(because: reason),
       isRemoval: verdict.removes(replica.identity.member) && !Supervision.isSupervised)

@@ -161,7 +161,8 @@ struct SelfRepair: Sendable {
   /// - Parameter standing: nil if the files don't identify their member.
   func barrier(at url: String, as standing: MemberStanding?, timeout: Duration) async throws -> ClusterPosition {
     let admission: PeerNetwork.Admission? = StoreGuard(configuration.security, log: log)?.peerAdmission
-    guard let barrier = try await PeerInquiry.barrier(at: url, security: security, admission: admission, timeout: timeout)
+    guard
+      let barrier = try await PeerInquiry.barrier(at: url, security: security, admission: admission, timeout: timeout)
     else { throw UnfitPeer(description: "its release is too old") }
     guard let standing else { return barrier }
     guard barrier.identity.cluster == standing.identity.cluster else {
@@ -180,7 +181,8 @@ struct SelfRepair: Sendable {
     let saved: (identity: ClusterIdentity, history: ClusterHistory)? =
       try? HistoryFiles(in: files.data, on: LinuxFileSystem()).load()
     let standing: MemberStanding? = (files.owner ?? saved?.identity).map { owner in
-      MemberStanding(owner, history: saved.flatMap { $0.identity == owner ? $0.history : nil } ?? ClusterHistory(.unknown))
+      MemberStanding(
+        owner, history: saved.flatMap { $0.identity == owner ? $0.history : nil } ?? ClusterHistory(.unknown))
     }
     let deadline: ContinuousClock.Instant = .now + Self.timeout
     let timeout: Duration =

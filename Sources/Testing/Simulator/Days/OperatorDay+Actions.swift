@@ -119,7 +119,9 @@ extension OperatorDay {
     (data.disk, data.identity.member) = (SimulatedDisk(seed: random.next()), new.id)
     (site.data, site.flags) = (data, (members, true))
     try start(site)
-    try wait(for: "\(site.url) to vote") { site.process?.status.isReady == true && site.process?.status.role != .learner }
+    try wait(for: "\(site.url) to vote") {
+      site.process?.status.isReady == true && site.process?.status.role != .learner
+    }
   }
 
   /// Follows the advice: removes the members that were given up, and adds empty ones until there are three.
@@ -231,7 +233,9 @@ extension OperatorDay {
   private func beginAgain(from snapshot: [UInt8]?) throws {
     let known: [UInt64] = snapshot == nil ? [] : ledger
     try write(at: production)
-    let (founders, old): ([SimulatedSite], [SimulatedSite]) = (production, Array(production.prefix(Int(random.below(2)))))
+    let (founders, old): ([SimulatedSite], [SimulatedSite]) = (
+      production, Array(production.prefix(Int(random.below(2))))
+    )
     production.forEach(stop)
     (production, givenUp, ledger) = (Array(founders.dropFirst(old.count)), old, known)
     try prepare(production, as: founders, from: snapshot)

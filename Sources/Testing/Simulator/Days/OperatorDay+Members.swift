@@ -11,7 +11,9 @@ extension OperatorDay {
 
   /// Starts the member of a site. It may refuse, or wait for its peers; it then has no process.
   func start(_ site: SimulatedSite, isForced: Bool = false) throws {
-    guard site.process == nil, let data = site.data, let files = site.files, isForced || !site.hasStoodDown else { return }
+    guard site.process == nil, let data = site.data, let files = site.files, isForced || !site.hasStoodDown else {
+      return
+    }
     note("\(site.url) starts\(isForced ? " with --force-new-cluster" : "")")
     var (recovered, disk): (RecoveredReplica, ReplicaDisk) = try RecoveredReplica.open(
       directory: Self.directory, identity: data.identity, founders: site.flags.members, isJoining: site.flags.isJoining,
@@ -44,7 +46,8 @@ extension OperatorDay {
         random: random.split()),
       historyGuard: HistoryGuard(
         data.identity, history: history, members: recovered.newestMembers, hasEmptyLog: recovered.hasEmptyLog,
-        hasHadPeers: recovered.hasHadPeers, process: nextNumber(), electionTimeout: settings.electionTimeout), disk: disk,
+        hasHadPeers: recovered.hasHadPeers, process: nextNumber(), electionTimeout: settings.electionTimeout),
+      disk: disk,
       mark: try FoundingMark.read(from: Self.directory, member: data.identity.member, on: data.disk),
       roster: recovered.roster)
     process.core.campaignIfAlone()
@@ -115,7 +118,8 @@ extension OperatorDay {
     process.historyGuard.observe(process.status, now: now)
   }
 
-  private func barrier(at url: String, for site: SimulatedSite, as standing: MemberStanding) throws -> ClusterPosition? {
+  private func barrier(at url: String, for site: SimulatedSite, as standing: MemberStanding) throws -> ClusterPosition?
+  {
     guard let peer = reach(url, from: site), let process = peer.process, let identity = peer.data?.identity,
       case .applied? = try ask(peer, { $0.submit(ClusterPosition.barrier(token: $1, sink: $2)) }),
       standing.sharesHistory(with: process.historyGuard.standing(for: standing.identity.member))
@@ -138,7 +142,8 @@ extension OperatorDay {
     guard let process = site.process, let identity = site.data?.identity else { return }
     let listed: [(id: NodeID, url: String)] = process.roster.members.map { ($0.id, $0.peerURLs[0]) }
     for (peer, url) in listed + process.introduced.sorted(by: { $0.key < $1.key }).map({ ($0.key, $0.value) })
-    where peer != identity.member && process.links[peer] == nil && !process.historyGuard.history.leftBehind.contains(peer)
+    where peer != identity.member && process.links[peer] == nil
+      && !process.historyGuard.history.leftBehind.contains(peer)
     {
       if let target = reach(url, from: site) { greet(peer, at: target, from: site) }
     }

@@ -122,7 +122,8 @@ public final class OperatorDay {
   // MARK: Clients
 
   /// Sends a request to a member, and returns the answer that it gives at once.
-  func ask(_ site: SimulatedSite, _ request: (inout ReplicaCore, UInt64, any ReplySink) -> Void) throws -> Reply.Outcome?
+  func ask(_ site: SimulatedSite, _ request: (inout ReplicaCore, UInt64, any ReplySink) -> Void) throws -> Reply
+    .Outcome?
   {
     guard let process = site.process, process.status.leader != nil else { return nil }
     let token: UInt64 = nextNumber()

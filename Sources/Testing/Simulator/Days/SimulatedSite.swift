@@ -58,7 +58,9 @@ final class SimulatedSite {
 
   var url: String { "http://s\(number)" }
   /// The member that founders' flags make of this address.
-  var founder: ClusterMember { ClusterMember(id: NodeID(UInt64(number + 1)), name: "", peerURLs: [url], clientURLs: []) }
+  var founder: ClusterMember {
+    ClusterMember(id: NodeID(UInt64(number + 1)), name: "", peerURLs: [url], clientURLs: [])
+  }
   var files: HistoryFiles? { data.map { HistoryFiles(in: OperatorDay.directory, on: $0.disk) } }
   var hasStoodDown: Bool { (try? files?.standDown()) != nil }
 }

@@ -69,9 +69,12 @@ struct MemberAnnouncer {
     return .tellRelease(own)
   }
 
-  /// Every member proposes its id, since the leader may be of a release that proposes none. The first in the log counts.
+  /// Every member proposes its id, since the leader may be of a release that proposes none. The first in the log
+  /// counts.
   mutating func history(in cluster: ClusterState, now: Instant) -> ClusterCommand? {
-    guard cluster.history == 0, cluster.level >= .archive, settings.historyID != 0, now >= nextHistory else { return nil }
+    guard cluster.history == 0, cluster.level >= .archive, settings.historyID != 0, now >= nextHistory else {
+      return nil
+    }
     nextHistory = now.advanced(by: settings.electionTimeout)
     return .setHistory(settings.historyID, replacing: 0)
   }
