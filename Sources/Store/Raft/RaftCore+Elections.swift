@@ -169,6 +169,8 @@ extension RaftCore {
   // MARK: Answers
 
   mutating func handlePreVoteRequest(_ request: Message.VoteRequest, from candidate: NodeID) {
+    // A vote that waits for a slow disk may still decide this term. The vote of a new term would queue up behind it.
+    guard owedVote == nil else { return }
     var isGranted =
       request.candidacy > term && isUpToDate(request) && !(hearsLeader && !request.isTransfer)
     if isGranted, role == .preCandidate, breaksTies {

@@ -7,13 +7,17 @@ import Testing
 @Suite struct BackoffTests {
   private let settings = Settings()
 
-  /// The ticks until member 3 campaigns, after it has voted for these candidates, one term each.
-  private func wait(afterVotesFor candidates: [UInt64]) -> Int? {
+  private func member3() -> RaftCore {
     let membership = Membership(voters: [NodeID(1), NodeID(2), NodeID(3)])
     let start = StartState(
       hardState: HardState(), snapshot: SnapshotMetadata(index: .zero, term: .zero, membership: membership), entries: []
     )
-    var core = RaftCore(id: NodeID(3), settings: settings, start: start, random: RandomSource(seed: 1))
+    return RaftCore(id: NodeID(3), settings: settings, start: start, random: RandomSource(seed: 1))
+  }
+
+  /// The ticks until member 3 campaigns, after it has voted for these candidates, one term each.
+  private func wait(afterVotesFor candidates: [UInt64]) -> Int? {
+    var core = member3()
     for (term, candidate) in zip(UInt64(1)..., candidates) {
       let request = Message.VoteRequest(candidacy: Term(term), lastIndex: .zero, lastTerm: .zero, isTransfer: false)
       if candidate == 3 {
@@ -35,5 +39,20 @@ import Testing
 
   @Test func aCandidateThatKeepsCrashingDoesNotHoldTheOthersBack() throws {
     #expect(try #require(wait(afterVotesFor: [1, 1, 1, 1, 1, 1])) <= 2 * settings.electionTicks)
+  }
+
+  @Test func aVoteThatWaitsForTheDiskSupportsNoNewTerm() throws {
+    var core = member3()
+    func request(_ term: UInt64) -> Message.VoteRequest {
+      Message.VoteRequest(candidacy: Term(term), lastIndex: .zero, lastTerm: .zero, isTransfer: false)
+    }
+    let preVote = Message(from: NodeID(2), to: NodeID(3), term: Term(1), body: .preVoteRequest(request(2)))
+    core.receive(Message(from: NodeID(1), to: NodeID(3), term: Term(1), body: .voteRequest(request(1))))
+    core.receive(preVote)
+    let waiting = core.takeReady()
+    #expect(waiting.messages.isEmpty)
+    core.persisted(try #require(waiting.ticket))
+    core.receive(preVote)
+    #expect(core.takeReady().messages.last?.body == .preVoteResponse(.init(candidacy: Term(2), isGranted: true)))
   }
 }
