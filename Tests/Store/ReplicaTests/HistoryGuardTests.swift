@@ -58,6 +58,18 @@ import Testing
     #expect(member.historyGuard.verdict == .replaced(by: fork(), at: NodeID(3)))
   }
 
+  @Test("A restore of unknown descent replaces a cluster only by serving at a peer's own URL")
+  func restoreOfAnotherSnapshot() {
+    for (url, isServing, isReplaced) in [("u3", true, true), ("u3", false, false), ("elsewhere", true, false)] {
+      var member = Member()
+      member.meet(3, ClusterHistory(.restore, id: 0xC)) {
+        ($0.identity.cluster, $0.ownURL, $0.servingTerm) = (8, url, isServing ? Term(2) : nil)
+      }
+      member.pass(seconds: 2)
+      #expect((member.historyGuard.verdict != nil) == isReplaced)
+    }
+  }
+
   @Test func aServingPeerKeepsAReturningMember() {
     var member = Member()
     member.meet(3, fork())
@@ -160,7 +172,7 @@ import Testing
     standing.history.follow(logged: 0xD)
     standing.history.outlive(0xE)
     (standing.servingTerm, standing.lastTerm, standing.isUndecided) = (Term(4), Term(3), true)
-    (standing.process, standing.peerURL) = (99, "http://a:1")
+    (standing.process, standing.peerURL, standing.ownURL) = (99, "http://a:1", "http://b:1")
     let bytes = standing.encoded()
     #expect(try (bytes + [1, 2]).withUnsafeBytes { try MemberStanding(decoding: $0) } == standing)
     for count in bytes.indices { #expect((try? bytes.prefix(count).withUnsafeBytes(MemberStanding.init)) == nil) }

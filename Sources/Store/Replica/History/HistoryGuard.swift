@@ -17,6 +17,8 @@ import Primitives
 // | that its cluster has it at another address | asks there, and stands down if another process answers in its name |
 // | a leader in an earlier term than its last entry's | keeps away, and asks that leader for proof of a quorum |
 //
+// A successor is a descendant, or a restored or forced cluster that serves where a peer used to run.
+//
 // A peer of the member's own history that serves, or has outlived the successor, keeps the member from standing down.
 //
 // The one call that counts comes from a serving cluster, to a founder that it has seen run and that has never served
@@ -147,11 +149,8 @@ public struct HistoryGuard: Sendable {
     (standing.lastTerm, standing.isUndecided) = (status.lastTerm, !isOpen)
     let listed: ClusterMember? = members.first { $0.id == peer }
     (standing.knowsPeerStarted, standing.process) = (listed?.name.isEmpty == false, process)
-    if status.isReady, status.leader != nil, let url = listed?.peerURLs.first,
-      url.utf8.count <= MemberStanding.longestURL
-    {
-      standing.peerURL = url
-    }
+    if status.isReady, status.leader != nil { standing.peerURL = listed?.peerURLs.first ?? "" }
+    standing.ownURL = members.first { $0.id == identity.member }?.peerURLs.first ?? ""
     return standing
   }
 
@@ -238,8 +237,12 @@ public struct HistoryGuard: Sendable {
 
   private mutating func refuse(_ meeting: Meeting, own: MemberStanding) -> Admission {
     let other: MemberStanding? = meeting.standing
+    // The data at a peer's own URL has been replaced since that peer ran, so it is newer than this member's.
+    let hasTakenAddress: Bool =
+      meeting.isDialled && own.knowsPeerStarted
+      && members.contains { $0.id == meeting.peer && $0.peerURLs.contains(other?.ownURL ?? "") }
     // Any other peer is a cluster at a wrong address, of which the transport warns as etcd does.
-    let isRelated: Bool = other.map(own.isRelated) ?? true
+    let isRelated: Bool = hasTakenAddress || other.map(own.isRelated) ?? true
     if other == nil, !meeting.isDialled, history.replacesAncestors, history.leftBehind.contains(meeting.peer) {
       return .removed
     }
@@ -251,7 +254,9 @@ public struct HistoryGuard: Sendable {
     if meeting.isDialled {
       guard isListed else { return .refused(reason) }
       if isRelated { foreignMembers.insert(meeting.peer) } else { foreignMembers.remove(meeting.peer) }
-      if let other, other.replaces(own) { meetSuccessor(other.history, at: meeting.peer) }
+      if let other, other.replaces(own, hasTakenAddress: hasTakenAddress) {
+        meetSuccessor(other.history, at: meeting.peer)
+      }
       if isMajority(foreignMembers) {
         verdict = .outnumbered(by: history.id != 0 && other?.history.id != 0 ? other?.history : nil)
       }

@@ -16,9 +16,11 @@ public struct MemberStanding: Sendable, Equatable {
   public var process: UInt64 = 0
   /// The peer URL that the member's log has for the other member; empty unless that log is current.
   public var peerURL: String = ""
+  /// The peer URL that the member's log has for the member itself.
+  public var ownURL: String = ""
 
   /// A longer URL is not shown.
-  static let longestURL: Int = 1_024
+  private static let longestURL: Int = 1_024
 
   public init(_ identity: ClusterIdentity, history: ClusterHistory) {
     (self.identity, self.history) = (identity, history)
@@ -32,7 +34,7 @@ public struct MemberStanding: Sendable, Equatable {
     bytes.append((isUndecided ? 1 : 0) | (knowsPeerStarted ? 2 : 0))
     history.encode(into: &bytes)
     bytes.append(littleEndian: process)
-    bytes.append(string: peerURL)
+    for url in [peerURL, ownURL] { bytes.append(string: url.utf8.count <= Self.longestURL ? url : "") }
     return bytes
   }
 
@@ -48,6 +50,7 @@ public struct MemberStanding: Sendable, Equatable {
     history = try ClusterHistory(from: &reader)
     process = try reader.read()
     peerURL = try reader.readString()
+    ownURL = try reader.readString()
   }
 
   /// Whether the two members may be of one history. A member without an id fits every history that it could have begun
@@ -74,10 +77,19 @@ public struct MemberStanding: Sendable, Equatable {
   }
 
   /// Whether this member's history has taken the place of that of `other`.
-  func replaces(_ other: MemberStanding) -> Bool {
+  ///
+  /// - Parameter hasTakenAddress: whether this member runs where a peer of `other` has run before.
+  func replaces(_ other: MemberStanding, hasTakenAddress: Bool) -> Bool {
     // Restored founders have no id until a quorum of them has met.
     guard history.id != 0, history.replacesAncestors else { return false }
     if history.descends(from: other.history) { return true }
+    // A snapshot names at most the history that it was taken of, which may be an earlier or a later one than that of
+    // `other`.
+    if hasTakenAddress, servingTerm != nil, history.cause != .founding, history.cause != .unknown,
+      !other.history.descends(from: history)
+    {
+      return true
+    }
     // Where either id is unknown, the member's id must do. A restore uses members' ids again, but has no entries yet.
     return (other.history.id == 0 || history.ancestors.isEmpty)
       && (other.history.cause != .restore || other.lastTerm > Term(1))

@@ -153,6 +153,9 @@ struct SelfRepair: Sendable {
   /// The other members' peer URLs, from the last saved member list and from the flags.
   var peerURLs: [String] {
     let known: [String] = otherMembers(among: files.lastPosition?.members ?? []).flatMap(\.peerURLs)
+    // The flags of a member that has left its peers behind still name those.
+    let history: ClusterHistory? = try? ClusterHistory.read(from: files.data, on: LinuxFileSystem())
+    if files.lastPosition != nil, history?.leftBehind.isEmpty == false { return known }
     return known + configuration.otherPeerURLs.filter { !known.contains($0) }
   }
 

@@ -104,11 +104,11 @@ extension OperatorDay {
     }
   }
 
-  /// A site outside the cluster, whose earlier contents are thrown away.
+  /// A site outside the cluster, whose earlier contents are thrown away, with the test cluster that it was in.
   private func spareSite(besides taken: [SimulatedSite] = []) -> SimulatedSite {
     let spare: [SimulatedSite] = sites.filter { site in !(production + taken).contains { $0 === site } }
     let site: SimulatedSite = spare[Int(random.below(UInt64(spare.count)))]
-    stop(site)
+    for other in spare where other.data?.line == site.data?.line { stop(other) }
     return site
   }
 
@@ -242,9 +242,8 @@ extension OperatorDay {
     try start(production)
     try write(at: production)
     try wait(for: "the history's id") { production.allSatisfy { $0.process?.saved.id != 0 } }
-    let isNamesake: Bool = old.first?.data?.identity.cluster == production[0].data?.identity.cluster
     try start(old)
-    if snapshot != nil || isNamesake { try requireStop(of: old) }
+    try requireStop(of: old)
   }
 
   private func restoreByMistake(_ member: SimulatedSite, beside others: [SimulatedSite]) throws {
