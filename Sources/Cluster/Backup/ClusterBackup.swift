@@ -1,8 +1,11 @@
 import ClusterPlan
+import Foundation
 import KubeAPI
 import Linux
 import Machines
+import Persistence
 import Primitives
+import Replica
 import SnapshotStorage
 import StoreMember
 
@@ -24,6 +27,13 @@ public struct ClusterBackup: Sendable {
   /// Microseconds since 1970; nil if the backup doesn't say.
   public let time: Int64?
   public private(set) var warnings: [String] = []
+  /// The state of the machine that wrote the archive; nil for a snapshot.
+  private(set) var machine: MachineState?
+
+  /// The history that the backup is from; nil if a release before 0.4 wrote it.
+  var historyID: String? {
+    (try? SnapshotRestore.historyID(of: store, fileSystem: LinuxFileSystem())).flatMap { $0 == 0 ? nil : $0.historyText }
+  }
 
   /// - Parameter path: absolute; a snapshot of the cluster, or of its store alone.
   public init(file path: String, scratch: Scratch) throws {
@@ -52,6 +62,7 @@ public struct ClusterBackup: Sendable {
     keys = try? ClusterKeys(files: texts)
     let machine: Value? = replayed.attachments[MachineState.fileName].flatMap { try? Value(json: $0) }
     network = keys == nil ? nil : machine?.find("network")
+    self.machine = machine.flatMap { try? JSONDecoder().decode(MachineState.self, from: Data($0.json)) }
     if keys != nil, machine?.object == nil {
       // The archive may be the only copy of the cluster, so a restore goes on.
       warnings.append(

@@ -19,6 +19,8 @@ public struct ClusterRestore {
   /// The client ports of the store members that a fresh `martlet up` starts.
   public let storePorts: [Int]
   public var bump: Int64
+  /// Says whether the restored cluster replaces the original or rehearses.
+  public var history: HistoryRecord = HistoryRecord()
 
   public init(directory: String, storePorts: [Int], bump: Int64) {
     self.directory = directory
@@ -41,6 +43,9 @@ public struct ClusterRestore {
     do {
       revision = try foundMembers(from: backup.store, in: staging.path + "/store")
       try keys?.write(dataDirectory: staging.path)
+      var history: HistoryRecord = history
+      history.claim.storeCluster = MemberData(machine: staging.path).storeCluster
+      try history.save(directory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
       try SecretFiles(directory: staging.path + "/store").sync()
     } catch {
@@ -48,8 +53,12 @@ public struct ClusterRestore {
         by: error)
     }
     // The store is moved into place last, so that it is never paired with another cluster's keys.
-    let new = (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + ["store"]
-    var outdated: [String] = ["api-servers", BackupStatus.fileName]
+    let new: [String] =
+      (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + [HistoryRecord.fileName, "store"]
+    var outdated: [String] = ["api-servers", BackupStatus.fileName, CopyMark.fileName]
+    outdated += try Disk.list(directory).filter { $0.hasPrefix(OwnFiles.rehearsalPrefix) }
+    // The former kubeconfig may name the virtual IP, and so lead to the original until the first start.
+    if history.claim.isRehearsal { outdated.append("kubeconfig") }
     // The nodes' kubeconfigs go with their certificates, without which a purge would leave them.
     if let keys { outdated += try foreignCredentials(beside: keys) + OwnFiles.nodeKubeconfigs(in: directory) }
     return (revision, try swap(in: new, from: staging.path, outdated: outdated))
@@ -101,6 +110,10 @@ public struct ClusterRestore {
     let stranger = StoreIdentity.memberID(peerURLs: [], token: UUID().uuidString)
     let clusterID = StoreIdentity.clusterID(members: founders.map(\.id) + [stranger])
     mkdir(folder, 0o755)
+    let begun: ClusterHistory = ClusterHistory(
+      .restore, id: history.claim.id.flatMap { UInt64($0, radix: 16) } ?? 0,
+      ancestors: history.claim.ancestors.reversed().compactMap { UInt64($0, radix: 16) },
+      replacesAncestors: !history.claim.isRehearsal)
     var revision: Int64 = 0
     for member in members {
       let identity = ClusterIdentity(
@@ -108,7 +121,7 @@ public struct ClusterRestore {
         member: StoreIdentity.memberID(peerURLs: [member.url], token: MachineState.clusterToken))
       revision = try SnapshotRestore.restore(
         snapshot, into: "\(folder)/\(member.name)", identity: identity, founders: founders, bump: bump,
-        fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget
+        fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget, history: begun
       ).rawValue
     }
     return revision

@@ -30,6 +30,8 @@ public struct JoinPlan: Sendable {
   private let name: String
   private let peerURL: String?
   private let host: String
+  /// Whether the machine has moved its store aside. A member at its URL is then its own former one, and is removed.
+  public var isRejoining: Bool = false
 
   /// - Parameters:
   ///   - state: the machine's state so far.
@@ -58,6 +60,10 @@ public struct JoinPlan: Sendable {
   /// - Throws: where another member has this machine's name or URL. Trying again doesn't help.
   public mutating func received(_ list: MemberList) throws(StartFailure) {
     guard step == .listMembers, let peerURL else { return }
+    if isRejoining, let former = list.others.first(where: { $0.peerURL == peerURL && !$0.name.isEmpty }) {
+      step = .change(.remove(former.id))
+      return
+    }
     // The members on the loopback go before this one comes, so their names are free.
     let staying: [MemberList.Member] = list.members.filter { !$0.isOnLoopback }
     if let taken = staying.first(where: { $0.name == name || $0.peerURL == peerURL && !$0.name.isEmpty }) {

@@ -41,6 +41,9 @@ public struct LeavePlan: Sendable {
     }
   }
 
+  /// The other machines have a restored store, in which this machine's id may be that of another member.
+  public mutating func foundReplacement() { if step == .listMembers { step = .stop } }
+
   public mutating func received(_ list: MemberList) throws(StartFailure) {
     guard step == .listMembers, let id = state.store?.memberID else { return }
     guard list.members.contains(where: { $0.id != id && !$0.isLearner }) else { throw Self.lastMachine }

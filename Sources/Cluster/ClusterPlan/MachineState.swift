@@ -31,6 +31,10 @@ public struct MachineState: Codable, Equatable, Sendable {
     public var peerURL: String?
     /// Client URLs of the other machines' members.
     public var peers: [String] = []
+    /// From `martlet rejoin` until the store has a quorum: client URLs at which a member with a new address may answer,
+    /// and the `ID=URL` of those that did.
+    public var movedPeers: [String]?
+    public var peerHints: [String]?
 
     public init(
       members: [String], initialCluster: String? = nil, memberID: UInt64? = nil, peerURL: String? = nil,
@@ -77,6 +81,15 @@ public struct MachineState: Codable, Equatable, Sendable {
 
   public init() {}
 
+  /// The folder of the first node; nil on a machine that has had none. It outlasts a loss of this file, so that the node
+  /// finds its volumes and its trash whatever the machine's role is now.
+  public func nodeFolder(hasFolder: (String) -> Bool) -> String? {
+    if let firstNode { return firstNode.folder }
+    // A worker keeps its node's files in the data directory itself.
+    return [("node", "node/volumes"), ("node-1", "node-1/volumes"), ("", "volumes/.homes"), ("", "kubelet")]
+      .first { hasFolder($0.1) }?.0
+  }
+
   /// The first node of a start with `count` nodes.
   ///
   /// - Parameters:
@@ -88,7 +101,7 @@ public struct MachineState: Codable, Equatable, Sendable {
     if workerOf != nil { return FirstNode(baseName: base, name: base, folder: "") }
     let beganAlone = hasFolder("node") == hasFolder("node-1") ? count == 1 : hasFolder("node")
     let isAlone = firstNode == nil ? beganAlone : count == 1
-    return FirstNode(
-      baseName: base, name: isAlone ? base : "\(base)-1", folder: firstNode?.folder ?? (beganAlone ? "node" : "node-1"))
+    let folder: String = nodeFolder(hasFolder: hasFolder) ?? (beganAlone ? "node" : "node-1")
+    return FirstNode(baseName: base, name: isAlone ? base : "\(base)-1", folder: folder)
   }
 }

@@ -38,6 +38,8 @@ public struct MemberList: Sendable, Equatable {
   public var members: [Member]
   /// The member that answered.
   public var own: Member?
+  /// The store's cluster ID in hexadecimal digits. A restored store has the same member ids, but another cluster ID.
+  public var storeCluster: String?
 
   public init(_ members: [Member], answeredBy id: UInt64) {
     self.members = members

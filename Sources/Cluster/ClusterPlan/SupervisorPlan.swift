@@ -13,6 +13,8 @@ public struct SupervisorPlan: Sendable {
     case reconfigured
     /// The store has removed this machine's member.
     case removed
+    /// A restore has replaced this machine's cluster.
+    case stoodDown
     case failed
   }
 
@@ -44,7 +46,7 @@ public struct SupervisorPlan: Sendable {
       return .startAgain
     case .terminated: return keepsPods ? .leavePods : .tearDown
     case .failed: return hasPods ? .leavePods : .tearDown
-    case .interrupted, .removed: return .tearDown
+    case .interrupted, .removed, .stoodDown: return .tearDown
     }
   }
 }

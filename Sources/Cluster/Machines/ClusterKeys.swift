@@ -1,3 +1,5 @@
+import Crypto
+import Diagnostics
 import Foundation
 import Linux
 import Primitives
@@ -45,6 +47,13 @@ public struct ClusterKeys: Sendable, Equatable {
     do { files = try paths.mapValues { String(decoding: try Disk.read($0), as: UTF8.self) } } catch {
       throw StartFailure("cannot read the cluster's keys", cause: error)
     }
+  }
+
+  /// Identifies the keys that a machine can't take from the store, and reveals nothing about them.
+  public var digest: String {
+    let texts: [String] = ["ca.key", "sa.key", "etcd/ca.key", "front-proxy/ca.key", "admin.token"].map { files[$0] ?? "" }
+    return SHA256.hash(data: Data(texts.joined().filter { !$0.isWhitespace }.utf8)).prefix(8)
+      .map { GoText.hexadecimal(UInt64($0), digits: 2) }.joined()
   }
 
   /// Writes the files with mode 0600, each synced, over those that are there.

@@ -3,6 +3,7 @@ import Diagnostics
 import HTTP1Client
 import KubeAPI
 import KubeClient
+import Linux
 import Primitives
 
 /// Takes a machine out of its cluster: this one, or another.
@@ -16,6 +17,23 @@ public struct MachineRemoval {
     // A copy would remove its original's member and Node.
     try CopyMark.check(in: directory)
     state = try MachineState(directory: directory)
+  }
+
+  /// Takes a stopped machine out of its cluster without telling the cluster, and deletes nothing.
+  public static func leaveLocally(_ directory: String) throws {
+    let (state, files): (MachineState, OwnFiles) = try (
+      (try? MachineState(directory: directory)) ?? MachineState(), OwnFiles(in: directory)
+    )
+    var left: MachineState = MachineState()
+    left.firstNode = state.firstNode
+    // A copy needs another name than its original.
+    if Disk.exists("\(directory)/\(CopyMark.fileName)"), let name = try? NodeName.ofThisMachine() {
+      left.firstNode = state.firstNode.map { MachineState.FirstNode(baseName: name, name: name, folder: $0.folder) }
+    }
+    try files.moveAside(nil, formerState: state)
+    try left.save(directory: directory)
+    _ = try CopyMark.remove(in: directory)
+    say("this machine can join a cluster again; its volumes and images are in \(directory)")
   }
 
   /// Follows a `LeavePlan`, then deletes the Node. `stop` stops everything that runs on this machine.
@@ -42,8 +60,10 @@ public struct MachineRemoval {
       switch plan.step {
       case .listMembers, .change:
         let store = try StoreMembership(endpoints: state.store?.peers ?? [], directory: directory)
+        let own: String? = MemberData(machine: directory).storeCluster
         try await store.converge(to: "remove the member", isLinearizable: true) {
           plan.advance()
+          if own ?? $0.storeCluster != $0.storeCluster { plan.foundReplacement() }
           try plan.received($0)
           return if case .change(let change) = plan.step { change } else { nil }
         }

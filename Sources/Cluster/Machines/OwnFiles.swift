@@ -14,7 +14,7 @@ public struct OwnFiles {
   private static let noteName = ".martlet-foreign"
   private static let clusterNames: Set<String> = [
     "api-servers", "controller-manager.kubeconfig", "kubeconfig", "node.kubeconfig", "pki", "pod-cidr",
-    "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile, BackupStatus.fileName,
+    "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile, BackupStatus.fileName, HistoryRecord.fileName,
   ]
   private static let machineNames: Set<String> = [
     "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
@@ -22,6 +22,11 @@ public struct OwnFiles {
   ]
   /// The files of a worker, whose node uses the data directory itself as its folder.
   private static let nodeNames: Set<String> = ["image-store", "kubelet", "pods", "routes", "runtime", "volumes"]
+
+  /// Begins the name of a folder with the files of a cluster that the machine has left without deleting them.
+  public static let asidePrefix: String = "former-cluster-"
+  /// Begins the names of the folders that a rehearsal's nodes have in place of the machine's real ones.
+  public static let rehearsalPrefix: String = "node-rehearsal-"
 
   private let directory: String
   private let foreign: Set<String>
@@ -72,6 +77,34 @@ public struct OwnFiles {
     try remove(names)
   }
 
+  /// Moves files into a new folder, beside the machine's state from before.
+  ///
+  /// - Parameter names: nil for all that make the machine a member of its cluster.
+  func moveAside(_ names: [String]?, formerState: MachineState) throws {
+    let node: String = formerState.firstNode?.folder ?? ""
+    let all: [String] = try names ?? clusterFiles() + (node.isEmpty ? [] : Self.clusterNames.map { "\(node)/\($0)" })
+    let present: [String] = try all.filter { try Disk.isPresent("\(directory)/\($0)") }
+    guard !present.isEmpty else { return }
+    var time: Int64 = HistoryRecord.now
+    while Disk.exists("\(directory)/\(Self.asidePrefix)\(time)") { time += 1 }
+    let aside: String = "\(directory)/\(Self.asidePrefix)\(time)"
+    try SecretFiles(directory: aside).prepare()
+    try formerState.save(directory: aside)
+    for name in present {
+      let target: String = aside + "/" + name.replacingOccurrences(of: "/", with: "-")
+      guard rename("\(directory)/\(name)", target) == 0 else {
+        throw StartFailure("cannot move \(directory)/\(name) to \(target): \(errorText(errno))")
+      }
+    }
+    for folder in [aside, directory] { try SecretFiles(directory: folder).sync() }
+    say("moved the former cluster's files to {path}; delete them when all is well", metadata: ["path": "\(aside)"])
+  }
+
+  /// Whether a file or folder of Martlet's exists below the data directory.
+  public func has(_ path: String) -> Bool {
+    !foreign.contains(String(path.prefix { $0 != "/" })) && Disk.exists("\(directory)/\(path)")
+  }
+
   /// Removes all that Martlet has made.
   ///
   /// - Returns: the names of the remaining files.
@@ -83,7 +116,7 @@ public struct OwnFiles {
     let isNode = (try? MachineState(directory: directory))?.firstNode?.folder == ""
     let others = try Disk.list(directory).filter { name in
       Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
-        || ["node-", "apiserver-", "before-restore-"].contains {
+        || ["node-", "apiserver-", "before-restore-", Self.asidePrefix, Self.rehearsalPrefix].contains {
           name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
         }
     }

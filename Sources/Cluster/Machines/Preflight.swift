@@ -1,5 +1,6 @@
 import Linux
 import Primitives
+import Synchronization
 
 #if canImport(Glibc)
   import Glibc
@@ -47,7 +48,15 @@ public enum Preflight {
     let text = "\(getpid())\n"
     _ = text.withCString { write(file, $0, strlen($0)) }
     // The descriptor stays open: closing it would give the lock up.
+    heldLock.withLock { $0 = file }
     return nil
+  }
+
+  private static let heldLock: Mutex<Int32?> = Mutex(nil)
+
+  /// Releases the lock that this process took last.
+  public static func unlock() {
+    if let file = heldLock.withLock({ $0.take() }) { close(file) }
   }
 
   public static func checkSpace(_ directory: String) throws {

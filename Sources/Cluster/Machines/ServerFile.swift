@@ -32,8 +32,12 @@ public struct ServerFile: Sendable {
     let live = Array(live.prefix(Self.mostServers))
     guard !live.allSatisfy(known.contains) else { return }
     let all = (live + known.filter { !live.contains($0) }).prefix(Self.mostServers)
+    try replace(by: all.map(\.description))
+  }
+
+  public func replace(by urls: [String]) throws {
     try SecretFiles(directory: String(path.dropLast(Self.name.count + 1)))
-      .write(Self.name, all.map { "\($0)\n" }.joined())
+      .write(Self.name, urls.map { "\($0)\n" }.joined())
   }
 
   /// `first`, then the file's others.

@@ -1,5 +1,6 @@
 import ClusterPlan
 import EtcdTransport
+import KubeClient
 import Linux
 
 /// Connects a machine's clients to another machine's store member while their own takes no connections.
@@ -13,7 +14,13 @@ public struct StoreFallback: Sendable {
   /// - Parameter directory: the machine's data directory, or a subfolder of it, such as a second API server's.
   public init(directory: String) {
     let root: String = Disk.exists("\(directory)/\(MachineState.fileName)") ? directory : directory + "/.."
-    peers = { ((try? MachineState(directory: root))?.store?.peers ?? []).compactMap { StoreClient.Endpoint($0) } }
+    peers = {
+      // A peer's machine may have been restored, and its store would accept this one's certificate.
+      let rivals: [String] = (try? HistoryRecord(directory: root))?.claim.rivals ?? []
+      let hosts: [String?] = rivals.map { Kubeconfig.Server(url: $0)?.host }
+      return ((try? MachineState(directory: root))?.store?.peers ?? [])
+        .filter { !hosts.contains(Kubeconfig.Server(url: $0)?.host) }.compactMap { StoreClient.Endpoint($0) }
+    }
     connectToPeer = HTTP2Transport.connector(tls: { try StoreCredentials(directory: root).clientTLS() })
   }
 

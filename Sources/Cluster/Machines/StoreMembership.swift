@@ -2,6 +2,7 @@ import ClusterPlan
 import EtcdMessages
 import EtcdProto
 import EtcdTransport
+import Foundation
 import Primitives
 import SwiftProtobuf
 
@@ -48,7 +49,33 @@ public final class StoreMembership: Sendable {
     let members = answer.members.map {
       MemberList.Member(id: $0.id, name: $0.name, peerURL: $0.peerUrls.first ?? "", isLearner: $0.isLearner)
     }
-    return MemberList(members, answeredBy: answer.header.memberID)
+    var list: MemberList = MemberList(members, answeredBy: answer.header.memberID)
+    list.storeCluster = String(answer.header.clusterID, radix: 16)
+    return list
+  }
+
+  /// Asks members on other machines at the same time.
+  ///
+  /// - Returns: the answers of those that belong to this machine's store. A restored one has the same keys.
+  public static func lists(at urls: [String], of directory: String) async -> [(url: String, list: MemberList)] {
+    let own: String? = MemberData(machine: directory).storeCluster
+    let answers: [Task<MemberList, any Error>] = urls.map { url in
+      Task { try await StoreMembership(endpoints: [url], directory: directory, timeout: .seconds(2)).list() }
+    }
+    var lists: [(url: String, list: MemberList)] = []
+    for (url, answer) in zip(urls, answers) {
+      if let list = try? await answer.value, own == nil || list.storeCluster == own { lists.append((url, list)) }
+    }
+    return lists
+  }
+
+  /// Deletes a key, or all keys that begin with it. A prefix must end with a slash.
+  public func delete(_ key: String, isPrefix: Bool) async throws {
+    let request = Etcdserverpb_DeleteRangeRequest.with {
+      ($0.key, $0.rangeEnd) = (Data(key.utf8), isPrefix ? Data((key.dropLast() + "0").utf8) : Data())
+    }
+    let _: Etcdserverpb_DeleteRangeResponse = try await client.call(
+      "KV/DeleteRange", request, isSafe: true, timeout: Self.slowCall)
   }
 
   /// What the answering member reports about itself, such as for whom it waits; nil if it has a leader.

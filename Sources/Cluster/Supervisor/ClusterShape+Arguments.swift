@@ -17,6 +17,7 @@ extension ClusterShape {
       peers.append(peerURL)
       if sharesStore {
         (advertisedClient, advertisedPeer, peers) = (storeURL, peerURL, [peerURL])
+        if let hints = state.store?.peerHints { security += ["--peer-hints", hints.flagValue] }
       }
       let files = StoreCredentials(directory: directory)
       for prefix in ["--", "--peer-"] {
@@ -69,7 +70,7 @@ extension ClusterShape {
     var arguments = [
       "apiserver", "--etcd-servers", endpoints, "--data-dir", apiServerDirectory(index),
       "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", network.services.flagValue,
-      "--follow-cluster-access",
+      "--follow-cluster-access", "--history-file", "\(directory)/\(HistoryRecord.fileName)",
     ]
     if !options.flags.openStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
     if let peerURL { arguments += ["--own-store-member", peerURL] }

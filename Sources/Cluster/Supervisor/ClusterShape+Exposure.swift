@@ -26,7 +26,10 @@ extension ClusterShape {
     guard !apiPorts.isEmpty else { return [] }
     let host = extra("--bind-address", of: "apiserver") ?? (isReachable ? "0.0.0.0" : "127.0.0.1")
     let anonymous = extra("--anonymous-auth", of: "apiserver") == "false" ? "" : "; anyone: health, version, the CA"
-    return [Exposure(part: "API", place: Self.place(host, apiPorts), admitted: "certificates and tokens" + anonymous)]
+    let api = Exposure(part: "API", place: Self.place(host, apiPorts), admitted: "certificates and tokens" + anonymous)
+    guard hasDoorbell else { return [api] }
+    let place: String = Self.place("\(address)", [apiPorts[0]]) + "/udp"
+    return [api, Exposure(part: "restores", place: place, admitted: "anyone; only the cluster's CA can prove a restore")]
   }
 
   private var storeExposures: [Exposure] {

@@ -51,6 +51,7 @@ extension ClusterShape {
     // A worker needs one API server, a member a majority that includes itself.
     guard !silent.isEmpty, isWorker ? silent.count == needed.count : silent.count * 2 > needed.count else { return nil }
     return "no answer from \(silent.joined(separator: ", ")): a majority of control-plane machines must be up, "
-      + "and their firewalls must admit this machine ('martlet doctor' there prints the commands)"
+      + "and their firewalls must admit this machine ('martlet doctor' there prints the commands); "
+      + advice.serversHaveMoved
   }
 }

@@ -30,6 +30,7 @@ public struct ClusterShape: Sendable {
 
   let options: UpOptions
   let state: MachineState
+  let history: HistoryRecord
   /// The address by which other machines reach this one; the loopback address if they can't.
   let address: IPAddress
   /// `address`, and the address of the second IP family if there is one.
@@ -41,8 +42,11 @@ public struct ClusterShape: Sendable {
   let nodes: [Node]
 
   /// - Parameter isIsolated: whether the first node has a network namespace, too.
-  init(_ options: UpOptions, state: MachineState, address: IPAddress, bridge: ClusterBridge?, isIsolated: Bool) {
-    self.options = options
+  init(
+    _ options: UpOptions, state: MachineState, history: HistoryRecord, address: IPAddress, bridge: ClusterBridge?,
+    isIsolated: Bool
+  ) {
+    (self.options, self.history) = (options, history)
     self.state = state
     self.address = address
     let addresses = [address] + [state.secondAddress.flatMap { IPAddress($0) }].compactMap { $0 }
@@ -58,7 +62,9 @@ public struct ClusterShape: Sendable {
     }
     nodes = (0..<options.nodeCount).compactMap { index in
       guard let first = state.firstNode else { return nil }
-      let folder = index == 0 ? first.folder : "node-\(index + 1)"
+      var folder = index == 0 ? first.folder : "node-\(index + 1)"
+      // The machine's volumes and trash may be the original's.
+      if history.claim.isRehearsal, state.workerOf == nil { folder = "\(OwnFiles.rehearsalPrefix)\(index + 1)" }
       let slot = index > 0 || isIsolated ? index : nil
       return Node(
         name: index == 0 ? first.name : "\(first.baseName)-\(index + 1)",

@@ -42,6 +42,7 @@ extension LocalCluster {
 
   private func greeting(after duration: Duration, problems: [String]) async -> String {
     var headline = "The \(shape.isWorker ? "node" : "cluster") is ready (\(rounded(duration / .seconds(1))) s)"
+    if shape.history.claim.isRehearsal { headline += " as a REHEARSAL" }
     if !problems.isEmpty {
       headline += ", but the pods' network is not:\n\n"
       headline += problems.prefix(Self.listedProblems).map { "  \($0)\n" }.joined()

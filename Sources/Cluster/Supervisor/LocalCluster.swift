@@ -32,17 +32,20 @@ struct LocalCluster {
   private let api: APIAccess
   private let store: StoreMembers
   private let keys: KeyOrders
+  private let history: HistoryWatch
   private let virtualAddress: VirtualAddress
 
   var state: MachineState { store.state }
 
-  init(_ shape: ClusterShape, signals: StopSignals) {
+  init(_ shape: ClusterShape, signals: StopSignals) throws {
     (self.shape, self.signals) = (shape, signals)
     processes = ProcessTable(directory: shape.directory) { signals.isRaised }
     processes.extraFlags = shape.options.extra
     // After a power loss the other machines may take any time to come back.
     if shape.sharesStore || shape.isWorker { processes.idleTimeout = nil }
     processes.obstacles = { await shape.obstacles() }
+    history = try HistoryWatch(shape: shape)
+    processes.interruption = history.check
     api = APIAccess(shape)
     keys = KeyOrders(shape: shape)
     virtualAddress = VirtualAddress(shape: shape, processes: processes, access: api)
@@ -52,11 +55,16 @@ struct LocalCluster {
   /// In the order of their start.
   private func parts() -> [any Part] {
     let networks = NodeNetworks(shape: shape, processes: processes)
-    var parts: [any Part] = [MemberIdentity(shape: shape, processes: processes), virtualAddress, networks]
+    var parts: [any Part] = [
+      HistoryGate(shape: shape, processes: processes, watch: history),
+      MemberIdentity(shape: shape, processes: processes), virtualAddress, networks,
+    ]
     if !shape.isWorker {
       parts.append(store)
       parts.append(keys)
+      parts.append(RestoredStore(shape: shape, processes: processes, watch: history))
       parts.append(APIServers(shape: shape, processes: processes, access: api))
+      parts.append(RehearsalFence(processes: processes, access: api, watch: history))
       parts.append(ControlLoops(shape: shape, processes: processes, access: api))
     }
     parts.append(NodeIdentity(shape: shape, processes: processes, access: api))
@@ -66,13 +74,16 @@ struct LocalCluster {
   }
 
   /// - Returns: why the parts have stopped; nil for a signal.
-  func run() async throws -> SupervisorPlan.Cause? {
+  func run(onReady: () -> Void) async throws -> SupervisorPlan.Cause? {
     let began = ContinuousClock.now
     try recordNodes(in: processes.runDirectory)
     return try await parts().running {
       let problems = await networkProblems()
+      try history.check()
+      if shape.history.claim.isRehearsal { shape.warn(shape.advice.rehearsal) }
       await greet(after: .now - began, problems: problems)
       Readiness.notify("READY=1")
+      onReady()
       defer {
         say("stopping")
         // Another machine takes the address while this one still serves.
@@ -120,6 +131,7 @@ struct LocalCluster {
     let wakeups = Wakeups()
     signals.onRaise(wakeups.wake)
     while !signals.isRaised {
+      try history.check()
       do { try processes.revive() } catch { return .removed }
       if .now >= nextSurvey {
         let own = MachineNetwork.addresses

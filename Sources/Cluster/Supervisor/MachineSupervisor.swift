@@ -19,6 +19,7 @@ public final class MachineSupervisor {
   private let runDirectory: RunDirectory
   /// Whether the first node has a network namespace; decided once.
   private var isIsolated: Bool?
+  private var hasStarted: Bool = false
 
   public init(_ options: UpOptions, signals: StopSignals) {
     (self.options, virtualIPFlag) = (options, options.virtualIPSetting)
@@ -34,8 +35,12 @@ public final class MachineSupervisor {
     // The parts of a supervisor that was killed are on their way out.
     RunDirectory.end(runDirectory.processes().filter { !PartName.isLasting($0.name) }, patience: .seconds(2))
     var request = options.join
+    var isFirstRun: Bool = true
     while true {
       let (cause, failure) = await runParts(joining: request.take())
+      // A join command that has found the machine's cluster replaced goes on to join the replacement.
+      if cause == .stoodDown, isFirstRun, !hasStarted, options.join?.certificateKey != nil { request = options.join }
+      isFirstRun = false
       let action = plan.stopped(cause)
       if action == .startAgain { continue }
       if action == .tearDown {
@@ -44,6 +49,7 @@ public final class MachineSupervisor {
           if cause != .failed { throw error }
         }
       }
+      if request != nil { continue }
       if let failure { throw failure }
       return report(cause, action)
     }
@@ -53,12 +59,16 @@ public final class MachineSupervisor {
     do {
       try RotatingKeys.installStaged(in: options.directory)
       try await waitForClock()
+      try await rejoinIfAsked(beside: request)
       if let request { try await join(request) }
-      if let cause = try await LocalCluster(nextShape(), signals: signals).run() { return (cause, nil) }
+      let cluster: LocalCluster = try await LocalCluster(nextShape(), signals: signals)
+      if let cause = try await cluster.run(onReady: { hasStarted = true }) { return (cause, nil) }
     } catch is CancellationError {
       say("stopped before this machine was ready")
     } catch is Reconfigured {
       return (.reconfigured, nil)
+    } catch let stoodDown as StoodDown {
+      return (.stoodDown, stoodDown.refusal)
     } catch is MachineRemoved {
       return (.removed, StartFailure("this machine was removed from the cluster. \(MachineRemoved.hint)"))
     } catch {
@@ -88,11 +98,25 @@ public final class MachineSupervisor {
     try await signals.cancelling { while Date() < start { try await Task.sleep(for: .seconds(1)) } }
   }
 
-  private func join(_ request: JoinRequest) async throws {
+  private func machineJoin(_ request: JoinRequest) throws -> MachineJoin {
     try options.addresses.forEach(Self.check)
-    let join = MachineJoin(request: request, options: options) { [options] isV6 in
+    return MachineJoin(request: request, options: options) { [options] isV6 in
       options.address(isV6: isV6) ?? MachineNetwork.routedAddress(toward: IPAddress(request.server.host), isV6: isV6)
     }
+  }
+
+  /// Finishes what `martlet rejoin` has prepared, unless a join command does that for a machine that has stood down.
+  private func rejoinIfAsked(beside request: JoinRequest?) async throws {
+    let record: HistoryRecord = try HistoryPlan(directory: options.directory).record
+    guard let server = record.rejoins.flatMap({ Kubeconfig.Server(url: $0) }),
+      request?.certificateKey == nil || record.replacedBy == nil
+    else { return }
+    let join: MachineJoin = try machineJoin(JoinRequest(server: server, isControlPlane: true))
+    try await signals.cancelling { try await join.rejoin() }
+  }
+
+  private func join(_ request: JoinRequest) async throws {
+    let join: MachineJoin = try machineJoin(request)
     try await signals.cancelling { try await join.run() }
     do { try ServiceSettings.forgetJoinCredentials(of: options.directory) } catch {
       say(
@@ -134,17 +158,22 @@ public final class MachineSupervisor {
   /// Decides what runs, and saves the choices that the next start must repeat.
   private func nextShape() async throws -> ClusterShape {
     var state = try MachineState(directory: options.directory)
+    let history: HistoryRecord = try HistoryPlan(directory: options.directory).record
+    if let refusal = history.refusal(in: options.directory) { throw StoodDown(refusal: refusal) }
     try SupervisorPlan.checkStart(state)
     try CopyMark.check(in: options.directory)
     if state.workerOf == nil { warnOfLostKeys() }
     let lastVirtualIP: IPAddress? = state.network?.virtualIP
     settleVirtualIPFlag(&state)
+    if history.claim.isRehearsal, state.workerOf == nil { options.rehearse() }
     if options.nodeCount > 0 {
       // A remembered name may be invalid: an earlier release took any host name.
       let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }
       let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
-      state.firstNode = state.firstNode(count: options.nodeCount, baseName: name) {
-        access("\(options.directory)/\($0)", F_OK) == 0
+      let files: OwnFiles? = try? OwnFiles(in: options.directory)
+      state.firstNode = state.firstNode(count: options.nodeCount, baseName: name) { path in
+        // The user may have prepared a node's folder, but a `volumes` that predates Martlet is no worker's.
+        path.hasPrefix("node") ? Disk.exists("\(options.directory)/\(path)") : files?.has(path) == true
       }
     }
     try options.addresses.forEach(Self.check)
@@ -167,13 +196,25 @@ public final class MachineSupervisor {
     if state.workerOf != nil || options.foreignStore != nil, lastAddress != nil, lastAddress != state.address {
       state.hasMoved = true
     }
+    if state.workerOf == nil, let lastAddress, lastAddress != state.address, !state.hasPeers, !history.isFresh {
+      say(
+        "this machine's address was {former}; on each worker, run 'martlet rejoin --server {server}'",
+        metadata: ["former": "\(lastAddress)", "server": "https://\(address.urlHost):\(options.apiPorts[0])"])
+    }
+    if history.claim.isRehearsal, state.workerOf == nil,
+      history.formerServers.contains("https://\(address.urlHost):\(options.apiPorts[0])"), !address.isLoopback
+    {
+      options.hideFromOriginal(isV6: network.hasV6)
+      address = .loopback
+    }
     var second = MachineNetwork.secondAddress(beside: address, state: state, given: options.addresses)
     // Pods reach the API server by the machine's address.
     if address.isLoopback, let bridge {
       (address, second) = (bridge.address, second ?? bridge.blocks.dropFirst().first?[1])
     }
     state.secondAddress = second?.description
-    let shape = ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
+    let shape = ClusterShape(
+      options, state: state, history: history, address: address, bridge: bridge, isIsolated: isIsolated)
     try Preflight.check(shape)
     if shape.virtualIP != lastVirtualIP { try await VirtualAddress.checkIsUnused(by: shape) }
     (state.apiServerURL, state.storeURL) = (shape.apiServerURL, shape.storeURL)
@@ -181,7 +222,7 @@ public final class MachineSupervisor {
       "https://\($0.urlHost):\(options.apiPorts[0])"
     }
     try state.save(directory: options.directory)
-    return ClusterShape(options, state: state, address: address, bridge: bridge, isIsolated: isIsolated)
+    return ClusterShape(options, state: state, history: history, address: address, bridge: bridge, isIsolated: isIsolated)
   }
 
   private func decideNetwork(_ state: MachineState, among used: [UsedNetwork]) throws -> ClusterNetwork {

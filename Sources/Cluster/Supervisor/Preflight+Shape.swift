@@ -55,11 +55,12 @@ extension Preflight {
       try NodeName.check(node.name, origin: "the name")
     }
     try checkFounders(of: shape)
-    if shape.options.virtualIPSetting != nil, let problem = VirtualAddress.problem(of: shape) {
+    if shape.options.virtualIPSetting != nil, !shape.history.yieldsVirtualIP, let problem = VirtualAddress.problem(of: shape) {
       throw StartFailure(problem)
     }
     if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }
     for node in shape.nodes { mkdir(node.directory, 0o755) }
+    if shape.history.claim.isRehearsal, !shape.isWorker { try shape.redirectVolumes() }
     // A single node keeps its images in `node/images`, where `--image-dir` in users' scripts points.
     if shape.state.firstNode?.folder == "node", access(shape.directory + "/images", F_OK) != 0 {
       mkdir(shape.directory + "/node/images", 0o755)

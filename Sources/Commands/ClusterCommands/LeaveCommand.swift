@@ -1,4 +1,5 @@
 import ArgumentParser
+import ClusterPlan
 import Machines
 import Supervisor
 
@@ -14,8 +15,16 @@ struct LeaveCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp(DataDirectory.help))
   var dataDir: String?
 
+  @Flag(help: "Don't contact or change the cluster, and move the store and keys aside. For a clone, or if the cluster is gone.")
+  var local: Bool = false
+
   func run() async throws {
     let directory = try DataDirectory.find(dataDir)
+    // The cluster of a machine that has stood down can't confirm anything.
+    if local || (try? HistoryPlan(directory: directory))?.record.replacedBy != nil {
+      try await Teardown.stop(directory, disablesService: true)
+      return try MachineRemoval.leaveLocally(directory)
+    }
     try await MachineRemoval(directory: directory).leave { try await Teardown.stop(directory, disablesService: true) }
   }
 }

@@ -30,8 +30,7 @@ struct Martlet: AsyncParsableCommand {
 
   private static let cluster: [any ParsableCommand.Type] = [
     UpCommand.self, StatusCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self,
-    LeaveCommand.self,
-    RemoveCommand.self,
+    LeaveCommand.self, RemoveCommand.self, RejoinCommand.self, ReinstateCommand.self,
     ClusterSnapshotCommand.self, GetCommand.self, HistoryCommand.self, UndeleteCommand.self, TrashCommand.self,
     SecretsEncryptCommand.self,
     NodeSpaceCommand.self, ServiceCommand.self,

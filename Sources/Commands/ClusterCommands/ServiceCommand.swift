@@ -35,11 +35,8 @@ struct ServiceCommand: ParsableCommand {
       // Every user can read a process's arguments.
       let (arguments, secrets) = JoinCredential.extract(from: settings.arguments)
       for (credential, value) in secrets { setenv(credential.variable, value, 1) }
-      let executable = NodeFiles.ownExecutable
-      var words: [UnsafeMutablePointer<CChar>?] = ([executable] + arguments).map { strdup($0) }
-      words.append(nil)
-      execv(executable, words)
-      throw StartFailure("cannot start \(executable): \(errorText(errno))")
+      if secrets[.certificateKey] == nil { SystemService.waitWhileStoodDown(in: settings.dataDirectory) }
+      try LastStart.execute(arguments)
     }
   }
 

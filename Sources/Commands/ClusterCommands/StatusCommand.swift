@@ -1,4 +1,5 @@
 import ArgumentParser
+import ClusterPlan
 import Diagnostics
 import KubeAPI
 import KubeClient
@@ -32,7 +33,8 @@ struct StatusCommand: AsyncParsableCommand {
 
   func run() async throws {
     let found: Kubeconfig = try cluster.find()
-    let status: Value
+    async let claim: HistoryClaim? = Self.claim(of: found)
+    var status: Value
     do {
       let client: APIClient = try APIClient(found, userAgent: "martlet-status")
       status = try await client.get(URLPath("ui", "data", "status").target([("namespace", namespace ?? "")]))
@@ -41,12 +43,37 @@ struct StatusCommand: AsyncParsableCommand {
       if let own = try? cluster.findAdministrator() { headlines += await Self.headlines(ofStoreIn: own.directory) }
       status = ["verdict": "unknown", "headlines": Value(headlines)]
     }
+    addHistory(await claim, to: &status)
     if output == .json {
       print(String(decoding: status.json, as: UTF8.self))
     } else {
       for line in Self.lines(of: status, now: .wallClock()) { print(LogLines.escaped(line)) }
     }
     guard status["verdict"] == "healthy" || status["verdict"] == "starting" else { throw ExitCode.failure }
+  }
+
+  private static func claim(of kubeconfig: Kubeconfig) async -> HistoryClaim? {
+    func text(_ bytes: [UInt8]?) -> String { String(decoding: bytes ?? [], as: UTF8.self) }
+    let keys: HistoryProbe.Keys = HistoryProbe.Keys(
+      authority: text(kubeconfig.authorityPEM), client: (text(kubeconfig.certificatePEM), text(kubeconfig.keyPEM)),
+      token: kubeconfig.token)
+    return await HistoryProbe { keys }.ask(kubeconfig.servers.prefix(1).map(\.description), quietFor: HistoryClaim())
+      .first?.claim
+  }
+
+  /// Puts first that this machine has stood down, or that the cluster is split or a rehearsal.
+  private func addHistory(_ served: HistoryClaim?, to status: inout Value) {
+    let directory: String = (try? cluster.findAdministrator())?.directory ?? DataDirectory.system
+    let (record, advice): (HistoryRecord?, HistoryAdvice) = (
+      (try? HistoryPlan(directory: directory))?.record, HistoryAdvice(directory: directory)
+    )
+    let claim: HistoryClaim = served ?? record?.claim ?? HistoryClaim()
+    let fault: (cause: String, remedy: String)? =
+      record?.replacedBy.map(advice.stoodDown) ?? (claim.rivals.isEmpty ? nil : advice.split(claim))
+    guard let text = fault ?? (claim.isRehearsal ? advice.rehearsal : nil) else { return }
+    status["headlines"] = Value([text.cause.prefix(1).uppercased() + text.cause.dropFirst()] + status["headlines"].strings)
+    status["history"] = ["rehearsal": Value(claim.isRehearsal), "remedy": Value(text.remedy)]
+    if fault != nil { status["verdict"] = "failing" }
   }
 
   /// The API server starts only once the store has a leader, as after a power cut.
@@ -76,6 +103,7 @@ struct StatusCommand: AsyncParsableCommand {
       if lines.count == 1 { lines.append("") }
       for (index, row) in rows.enumerated() { lines.append((index == 0 ? title : "").padded(to: 14) + row) }
     }
+    if let remedy = status["history"]["remedy"].string { section("Restore", [remedy]) }
     if !status["faults"].isEmpty { section("Cluster", status["faults"].elements.map { $0["cause"].shown }) }
     if case let nodes = status["nodes"], !nodes.isNull {
       let items: [String] = nodes["items"].elements.map {

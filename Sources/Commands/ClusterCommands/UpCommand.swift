@@ -28,6 +28,7 @@ struct UpCommand: AsyncParsableCommand {
         martlet snapshot save
         martlet snapshot restore FILE && martlet up
         martlet snapshot restore --to-latest --dir SNAPSHOT-DIR && martlet up
+        martlet rejoin            then on each other machine
       Stop the pods too; uninstall completely:
         martlet down
         martlet down --purge
@@ -82,6 +83,7 @@ struct UpCommand: AsyncParsableCommand {
     try ServiceDisk.checkMount(of: options.directory)
     try snapshots.checkFiles()
     try Preflight.checkMachine(options)
+    LastStart.note(in: options.directory)
     ServiceDisk.noteStart()
     Readiness.keepNotificationsOwn()
     try await MachineSupervisor(options, signals: StopSignals()).run()

@@ -56,6 +56,7 @@ struct APIServerCommand: AsyncParsableCommand {
 
   /// From `martlet up`.
   @Option(help: .hidden) var ownStoreMember: String?
+  @Option(help: .hidden) var historyFile: String?
 
   @OptionGroup var emulation: EmulationFlags
   @OptionGroup var identity: APIServerIdentityFlags
@@ -188,6 +189,7 @@ struct APIServerCommand: AsyncParsableCommand {
       configuration.upgrade = { UpgradeStatus.read(in: directory)?.report ?? .null }
     }
     (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)
+    if let historyFile { configuration.versionHeader = { HistoryProbe.header(ofFile: historyFile) } }
     try identity.apply(to: &configuration)
     try peers.apply(to: &configuration)
     configuration.storeTLS = { [etcdCafile, etcdCertfile, etcdKeyfile] in

@@ -78,7 +78,8 @@ struct APIFacts {
         case nil:
           (
             "APIServerUnreachable", "can't be reached: \(server.text)",
-            "start Martlet there and open that port; after a TLS error, see the 'clock' and 'certificates' checks"
+            "start Martlet there and open that port; after a TLS error, see the 'clock' and 'certificates' checks. "
+              + "If it has a new address, run 'martlet rejoin --server URL' here"
           )
         case 401, 403:
           (

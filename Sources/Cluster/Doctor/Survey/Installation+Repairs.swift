@@ -1,12 +1,18 @@
+import ClusterPlan
 import Linux
+import Machines
 import SnapshotStorage
 
 extension Installation {
   /// The `store` check. Repairs are reported also where no member answers: they may be the reason.
   func storeAndRepairs() async throws -> [Finding] {
     let repairs: [Finding] = try await blocking { Self.repairs(in: directory).flatMap(\.findings) }
-    do { return try await store().filter { repairs.isEmpty || $0.status != .ok } + repairs } catch {
-      return [Finding(error)] + repairs
+    let history: [Finding] = try await blocking {
+      guard let record = try? HistoryPlan(directory: directory).record else { return [] }
+      return HistoryFacts(record: record, advice: HistoryAdvice(directory: directory)).findings
+    }
+    do { return try await history + store().filter { repairs.isEmpty || $0.status != .ok } + repairs } catch {
+      return history + [Finding(error)] + repairs
     }
   }
 

@@ -23,6 +23,9 @@ public struct MachineJoin: Sendable {
   private static let approvalPatience = Duration.seconds(20)
   private static let slowSignerTimeout: Duration = .seconds(300)
 
+  /// By this name a server refuses a build that is too old for the cluster's version.
+  private static let userAgent: String = "martlet-join/\(KubernetesVersion.newest)"
+
   public let request: JoinRequest
   public let options: UpOptions
   /// The machine's address of a family; nil where it has none.
@@ -50,9 +53,14 @@ public struct MachineJoin: Sendable {
     {
       throw StartFailure(
         "\(directory) belongs to a different cluster than \(request.server): give another --data-dir, or take "
-          + "this machine out of that cluster first, with 'martlet leave' or 'martlet down --purge'")
+          + "this machine out of that cluster first, with 'martlet leave'. If that cluster is gone, "
+          + HistoryAdvice(directory: directory).leaveAndJoin)
     }
-    if state.hasJoined(directory: directory), state.workerOf == nil { return }
+    let hasJoined: Bool = state.hasJoined(directory: directory)
+    let record: HistoryRecord = try HistoryPlan(directory: directory).record
+    // On a machine that has stood down, a join command does what `martlet rejoin` does.
+    let isReplaced: Bool = record.replacedBy != nil && request.token != nil && request.certificateKey != nil
+    if hasJoined, state.workerOf == nil, !isReplaced { return }
     if state.workerOf != nil, request.isControlPlane {
       throw StartFailure("this machine is already a worker: run 'martlet leave' before it joins the control plane")
     }
@@ -62,20 +70,50 @@ public struct MachineJoin: Sendable {
     if state.workerOf != nil, let first = state.firstNode, first.name != name {
       throw StartFailure("this machine has joined as \(first.name), not \(name): run 'martlet leave' to rejoin")
     }
-    let folder = state.firstNode?.folder ?? (request.isControlPlane ? "node" : "")
+    let folder = try state.nodeFolder(hasFolder: OwnFiles(in: directory).has) ?? (request.isControlPlane ? "node" : "")
     state.firstNode = MachineState.FirstNode(baseName: name, name: name, folder: folder)
     do {
       if let key = request.certificateKeyBytes {
-        try await joinControlPlane(&state, name: name, key: key)
+        try await joinControlPlane(&state, name: name, key: key, isReplaced: isReplaced)
       } else {
         try await joinAsNode(&state, name: name, directory: folder.isEmpty ? directory : "\(directory)/\(folder)")
+        // A service repeats its command for ever, and that server may have been replaced since. With a token, it is a
+        // candidate: the worker's `HistoryWatch` drops it again if it belongs to another history.
+        guard !hasJoined || request.token != nil else { return }
         state.workerOf = "\(request.server)"
+        if !hasJoined { try HistoryRecord(joining: await claim(of: state)).save(directory: directory) }
+        try ServerFile(directory: directory).add([request.server])
       }
-      try ServerFile(directory: directory).add([request.server])
     } catch let error where !(error is StartFailure || error is CancellationError) {
       throw StartFailure("cannot join the cluster", cause: error)
     }
     try state.save(directory: directory)
+  }
+
+  /// Joins the control plane with the keys that the machine has from an earlier history of the cluster.
+  public func rejoin() async throws {
+    var state: MachineState = try MachineState(directory: directory)
+    let name: String = try options.nodeName ?? state.firstNode?.name ?? NodeName.ofThisMachine()
+    do {
+      try Preflight.checkPorts(store: Array(options.storePorts.prefix(1)), api: options.apiPorts)
+      let pki: ClusterPKI = try ClusterPKI(directory: directory)
+      let path: String = try pki.writeKubeconfig(
+        "kubeconfig", user: "admin", credential: pki.ensureAdmin(), server: "\(request.server)")
+      func connect() throws -> APIClient { try APIClient(Kubeconfig(path: path), userAgent: Self.userAgent) }
+      try await learnNetwork(&state, by: connect())
+      let secret: JoinSecret = JoinSecret(
+        files: try ClusterKeys(dataDirectory: directory).files,
+        storePort: await claim(of: state)?.storePort ?? options.storePorts.first)
+      try await addMember(&state, name: name, secret, replacing: ["store"], administrator: connect)
+    } catch let error where !(error is StartFailure || error is CancellationError) {
+      throw StartFailure("cannot rejoin the cluster at \(request.server)", cause: error)
+    }
+    try state.save(directory: directory)
+  }
+
+  /// The claim of the server that this machine joins through, once the machine has the cluster's CA.
+  private func claim(of state: MachineState) async -> HistoryClaim? {
+    await HistoryProbe(directory: directory, state).ask(["\(request.server)"]).first?.claim
   }
 
   private func joinAsNode(_ state: inout MachineState, name: String, directory nodeDirectory: String) async throws {
@@ -146,7 +184,7 @@ public struct MachineJoin: Sendable {
     throw StartFailure("the cluster serves Kubernetes \(served): join without --emulated-version=\(wanted)")
   }
 
-  private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8]) async throws {
+  private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8], isReplaced: Bool) async throws {
     guard let token = request.token, let hash = request.authorityHash else {
       throw UsageFailure("--control-plane needs --token and --ca-cert-hash: 'martlet token create' prints them")
     }
@@ -157,6 +195,17 @@ public struct MachineJoin: Sendable {
     let client = try discovery.client(authority: authority, token: token)
     let secret = try await fetchSecret(by: client, token, key)
     try await learnNetwork(&state, by: client)
+    let adminToken: String? = secret.files["admin.token"]?.split(separator: "\n").first.map(String.init)
+    try await addMember(
+      &state, name: name, secret, replacing: isReplaced ? ["store", "pki"] : [],
+      administrator: adminToken.map { token in { try discovery.client(authority: authority, token: token) } })
+  }
+
+  /// - Parameter replacing: the files of a replaced cluster, which are moved aside once all checks have passed.
+  private func addMember(
+    _ state: inout MachineState, name: String, _ secret: JoinSecret, replacing: [String],
+    administrator connect: (() throws -> APIClient)?
+  ) async throws {
     guard let address = address(state.network?.isV6 == true), !address.isLoopback else {
       throw StartFailure("this machine has no network address that the other control-plane machines could reach")
     }
@@ -167,8 +216,7 @@ public struct MachineJoin: Sendable {
       throw StartFailure("--store-endpoints must be set on all control-plane machines or on none")
     }
     let keys = try ClusterKeys(files: secret.files)
-    if let adminToken = keys.files["admin.token"]?.split(separator: "\n").first {
-      func connect() throws -> APIClient { try discovery.client(authority: authority, token: String(adminToken)) }
+    if let connect {
       try await checkName(name, by: try connect())
       try checkEncryption(keys, against: await EncryptionReport(connect))
     }
@@ -179,9 +227,34 @@ public struct MachineJoin: Sendable {
           + "on that machine prints the commands that open it")
     }
     let peerURL = options.storePorts.first.map { "https://\(address.urlHost):\($0 + 1)" }
-    let plan = JoinPlan(state, name: name, peerURL: peerURL, host: request.server.host)
+    if !replacing.isEmpty { try await leaveReplacedCluster(&state, movingAside: replacing) }
+    var plan = JoinPlan(state, name: name, peerURL: peerURL, host: request.server.host)
+    plan.isRejoining = !replacing.isEmpty
     state = try await follow(plan, keys: keys, address: address, storePort: secret.storePort)
+    let record: HistoryRecord = HistoryRecord(joining: await claim(of: state))
+    try ServerFile(directory: directory).replace(by: ["\(request.server)"])
+    // A crash between these two repeats the join, which is harmless while the new member has never run.
+    try state.save(directory: directory)
+    try record.save(directory: directory)
     say("joined the control plane of {server} as {node}", metadata: ["server": "\(request.server)", "node": "\(name)"])
+  }
+
+  private func leaveReplacedCluster(_ state: inout MachineState, movingAside names: [String]) async throws {
+    let (former, record): (MachineState, HistoryRecord) = try (
+      MachineState(directory: directory), HistoryPlan(directory: directory).record
+    )
+    // An old join command may name a machine that still serves the replaced cluster, or a rehearsal.
+    if record.rejoins == nil, former.isJoining != true, let refusal = record.refusal(in: directory),
+      await claim(of: state)?.replaces(record.claim) != true
+    {
+      throw refusal
+    }
+    // The mark of a member that has stood down by itself moves with its store.
+    try record.save(directory: directory)
+    // With `isJoining`, a machine that loses power now doesn't found a store.
+    (state.store, state.isJoining) = (nil, true)
+    try state.save(directory: directory)
+    try OwnFiles(in: directory).moveAside(names, formerState: former)
   }
 
   /// - Returns: the state of the machine as a member, which the caller saves.

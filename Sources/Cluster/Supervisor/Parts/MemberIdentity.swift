@@ -6,8 +6,6 @@ import Primitives
 /// Keeps a copy of a control-plane machine from starting its store member while the original lives. Two members with one
 /// id would give both sides of a partition a majority.
 struct MemberIdentity: Part {
-  private static let timeout: Duration = .seconds(2)
-
   let shape: ClusterShape
   let processes: ProcessTable
 
@@ -17,17 +15,22 @@ struct MemberIdentity: Part {
     else { return }
     try StoreCredentials(directory: shape.directory).ensure(address: shape.address)
     // A copy may have taken this machine's place while it was off, so the peers are asked at every start.
-    var lists: [MemberList] = await Self.lists(at: store.peers, of: shape.directory)
-    if lists.isEmpty, last != url {
-      try await processes.wait("another machine, to move to", url) {
-        lists = await Self.lists(at: store.peers, of: shape.directory)
+    let peers: [String] = store.peers + (store.movedPeers ?? [])
+    var lists: [MemberList] = await self.lists(at: peers)
+    // With `martlet rejoin`, the operator has said that the machines have moved.
+    if lists.isEmpty, last != url, store.movedPeers == nil {
+      func cause() async -> String? {
+        await shape.obstacles()?.contains(shape.advice.serversHaveMoved) == true ? nil : shape.advice.serversHaveMoved
+      }
+      try await processes.wait("another machine, to move to", url, cause: cause) {
+        lists = await self.lists(at: peers)
         return !lists.isEmpty
       }
     }
     let known: [MemberList.Member] =
       lists.flatMap(\.members) + [MemberList.Member(id: id, name: "", peerURL: last, isLearner: false)]
     for other in Set(known.filter { $0.id == id && $0.peerURL != url }.compactMap(\.clientURL))
-    where await Self.lists(at: [other], of: shape.directory).first?.own?.id == id {
+    where await self.lists(at: [other]).first?.own?.id == id {
       throw CopyMark.set(in: shape.directory, original: Kubeconfig.Server(url: other)?.host ?? other)
     }
     // The cluster knows the member by the address of a copy that is gone, so `StoreMembers` must announce this one.
@@ -39,13 +42,8 @@ struct MemberIdentity: Part {
   }
 
   /// The lists of the members that answer.
-  private static func lists(at urls: [String], of directory: String) async -> [MemberList] {
-    let answers: [Task<MemberList, any Error>] = urls.map { url in
-      Task { try await StoreMembership(endpoints: [url], directory: directory, timeout: timeout).list() }
-    }
-    var lists: [MemberList] = []
-    for answer in answers { if let list = try? await answer.value { lists.append(list) } }
-    return lists
+  private func lists(at urls: [String]) async -> [MemberList] {
+    await StoreMembership.lists(at: urls, of: shape.directory).map(\.list)
   }
 
   func waitUntilReady() async throws {}

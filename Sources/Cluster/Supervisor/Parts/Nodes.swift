@@ -29,7 +29,8 @@ final class Nodes: Part {
   func start() async throws {
     try importImages()
     let api = try access.client()
-    if !shape.isWorker { await forgetFormerNodes(api) }
+    // A rehearsal must not move the volumes of the machine's real nodes.
+    if !shape.isWorker, !shape.history.claim.isRehearsal { await forgetFormerNodes(api) }
     if shape.options.flags.noIngress {
       RunDirectory.end(
         processes.runDirectory.processes().filter { $0.name.hasPrefix("ingress-") }, patience: Teardown.patience)

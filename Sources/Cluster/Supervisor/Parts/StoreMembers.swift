@@ -2,6 +2,7 @@ import ClusterPlan
 import Diagnostics
 import Foundation
 import HTTP1Client
+import KubeClient
 import Linux
 import Logging
 import Machines
@@ -25,6 +26,10 @@ final class StoreMembers: Part {
   init(shape: ClusterShape, processes: ProcessTable) {
     (self.shape, self.processes, state) = (shape, processes, shape.state)
     processes.onRemoval = { [unowned self] in try retire($0) }
+    processes.remedy = { process in
+      let isLost: Bool = process.part == "store" && shape.state.hasPeers && MemberData(machine: shape.directory).isLost
+      return isLost ? shape.advice.memberIsLost : nil
+    }
     processes.toleratesExit = { [unowned self] process in
       guard process.end?.status != .usage, let name = memberName(of: process) else { return false }
       return goOn(without: name)
@@ -40,19 +45,22 @@ final class StoreMembers: Part {
 
   func waitUntilReady() async throws {
     guard let first = shape.members.first else { return }
+    try await findMovedPeers(askingAt: first)
     if let url = shape.peerURL, let change = plan.announcing(peerURL: url) {
-      let endpoints = (state.store?.peers ?? []) + [first.clientURL]
-      let store = try StoreMembership(endpoints: endpoints, directory: shape.directory)
-      try await processes.wait("the store's new address", url) { (try? await store.request(change)) != nil }
+      let peers: [String] = (state.store?.peers ?? []) + (state.store?.movedPeers ?? [])
+      try await processes.wait("the store's new address", url) {
+        let endpoints = await StoreMembership.lists(at: peers, of: shape.directory).map(\.url) + [first.clientURL]
+        let store: StoreMembership? = try? StoreMembership(endpoints: endpoints.shuffled(), directory: shape.directory)
+        return (try? await store?.request(change)) != nil
+      }
     }
     for member in shape.members {
       func cause() -> String? {
         guard processes["store-\(member.name)"]?.logTail(lines: 20).contains("cluster ID mismatch") == true else {
           return nil
         }
-        return
-          "the other members have another store. If the cluster was restored, move store, pki and machine.json out of "
-          + "the data directory, and join again"
+        return "the other members have another store. If the cluster was restored, run "
+          + "\(shape.advice.command("rejoin --server https://ADDRESS:\(state.apiPort)")) with the restored machine's address"
       }
       try await processes.wait(
         "store member \(member.name)", member.clientURL, cause: cause, while: isNeeded(member.name)
@@ -66,12 +74,40 @@ final class StoreMembers: Part {
     try await processes.wait("store member \(first.name)", "voting", while: isNeeded(first.name)) {
       await noteMembers(timeout: StoreMembership.slowCall)?.own?.isLearner == false
     }
+    var settled: MachineState = state
+    settled.store?.movedPeers = nil
+    settled.store?.peerHints = nil
+    try save(settled)
     guard absent.contains(first.name) else { return }
     let endpoints: [String] = (state.store?.peers ?? []) + shape.members.map(\.clientURL)
     try await processes.wait("the store's other members", "") {
       let store: StoreMembership? = try? StoreMembership(endpoints: endpoints.shuffled(), directory: shape.directory)
       return (try? await store?.list(isLinearizable: true)) != nil
     }
+  }
+
+  /// Learns which member answers at the address that `martlet rejoin` was given. The member list can't change without a
+  /// quorum, so the store is started again with that address as a hint.
+  private func findMovedPeers(askingAt first: ClusterShape.Member) async throws {
+    guard let urls = state.store?.movedPeers, state.store?.peerHints == nil else { return }
+    var hints: [String] = []
+    func cause() -> String? { "run 'martlet rejoin --server \(shape.apiServerURL ?? "")' on that machine too" }
+    try await processes.wait("the member at its new address", urls.flagValue, cause: cause) {
+      hints = await StoreMembership.lists(at: urls, of: shape.directory).compactMap { url, list in
+        guard let id = list.own?.id, id != state.store?.memberID, let server = Kubeconfig.Server(url: url) else {
+          return nil
+        }
+        return "\(String(id, radix: 16))=\(Kubeconfig.Server(host: server.host, port: server.port + 1))"
+      }
+      // Another member may have found this one meanwhile.
+      if !hints.isEmpty { return true }
+      return await HTTPProbe.status(port: first.clientPort, path: "/health") == 200
+    }
+    guard !hints.isEmpty else { return }
+    var next: MachineState = state
+    next.store?.peerHints = hints
+    try save(next)
+    throw Reconfigured()
   }
 
   /// A member that was stopped just as a join removed it never hears of that.

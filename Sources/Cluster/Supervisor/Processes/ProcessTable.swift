@@ -24,10 +24,14 @@ final class ProcessTable {
   var idleTimeout: Duration? = .seconds(60)
   /// Names absent machines and firewalls that may hold up a start.
   var obstacles: () async -> String? = { nil }
+  /// Throws if something has happened that ends every wait.
+  var interruption: () throws -> Void = {}
   /// Called for a process that has exited with `ExitStatus.removed`. Unless it throws, the process is forgotten.
   var onRemoval: (ManagedProcess) throws -> Void = { _ in }
   /// Whether a start goes on although this process has exited. It is then restarted, as it would be later.
   var toleratesExit: (ManagedProcess) -> Bool = { _ in false }
+  /// What to do about a process that has failed, where its own log says it in other terms than the machine's.
+  var remedy: (ManagedProcess) -> String? = { _ in nil }
   /// Once the API serves, only a wrong flag ends the start. The operator needs the API to mend what holds up the other
   /// parts, such as a dead webhook.
   var isAPIServing: Bool = false
@@ -77,10 +81,13 @@ final class ProcessTable {
     var plan = WaitPlan(idleTimeout: isAPIServing ? nil : idleTimeout)
     while await !isReady() {
       if isStopping() { throw CancellationError() }
+      try interruption()
       guard isNeeded() else { return }
       for process in all {
         process.poll()
         guard let end = process.end else { continue }
+        // A member that has stood down has exited for good.
+        try interruption()
         if end.status == .removed {
           try retire(process)
           continue
@@ -89,7 +96,7 @@ final class ProcessTable {
           try revive(process, isStarting: true)
           continue
         }
-        let lines: String = Self.lastLines(of: process)
+        let lines: String = lastLines(of: process)
         throw StartFailure(
           """
           \(process.name) exited with \(end) while starting. Its last lines (\(process.logPath)): \(lines)
@@ -138,7 +145,7 @@ final class ProcessTable {
         if process.part == "store" || isStarting, end.status == .failure {
           say(
             "the last lines of {path}: {lines}",
-            metadata: ["path": "\(process.logPath)", "lines": "\(Self.lastLines(of: process))"])
+            metadata: ["path": "\(process.logPath)", "lines": "\(lastLines(of: process))"])
         }
         try process.start()
       }
@@ -149,8 +156,9 @@ final class ProcessTable {
     }
   }
 
-  private static func lastLines(of process: ManagedProcess) -> String {
-    process.part == "store" ? process.logTail(lines: errorLines) : process.logTail()
+  private func lastLines(of process: ManagedProcess) -> String {
+    (process.part == "store" ? process.logTail(lines: Self.errorLines) : process.logTail())
+      + (remedy(process).map { "\n" + $0 } ?? "")
   }
 
   private func retire(_ process: ManagedProcess) throws {

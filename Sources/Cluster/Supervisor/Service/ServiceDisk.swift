@@ -17,6 +17,9 @@ public enum ServiceDisk {
   /// Set for the `martlet up` of the service.
   private static let variable: String = "MARTLET_SERVICE"
 
+  /// Whether this is the `martlet up` of the service. Only true before `noteStart`.
+  static var isService: Bool { getenv(variable) != nil }
+
   private static let remedy: String =
     "Mount its disk, or restore a backup. To found an empty cluster there, delete \(path)"
 
@@ -50,7 +53,7 @@ public enum ServiceDisk {
 
   /// Records that the service has its data directory. Does nothing in another process than the service's.
   public static func noteStart() {
-    guard getenv(variable) != nil, let directory = try? (ServiceSettings.load() ?? .standard).dataDirectory else {
+    guard isService, let directory = try? (ServiceSettings.load() ?? .standard).dataDirectory else {
       return
     }
     unsetenv(variable)

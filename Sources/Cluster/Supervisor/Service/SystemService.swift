@@ -40,6 +40,7 @@ public enum SystemService {
     }
     guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
     if let join, try !MachineState(directory: directory).hasJoined(directory: directory) { try join.checkSecrets() }
+    if join?.certificateKey == nil, let refusal = refusal(in: directory) { throw refusal }
     let former = try? ServiceSettings.load()
     let wasRunning = !["inactive", "failed"].contains(try property("ActiveState"))
     let wasEnabled = try property("UnitFileState") == "enabled"
@@ -75,6 +76,32 @@ public enum SystemService {
     }
     printNow(
       "martlet: \(ServiceUnit.name) is running and starts at boot. Logs: journalctl -u martlet")
+  }
+
+  /// Whether `--service` has stored a command for this directory.
+  public static func isInstalled(for directory: String) -> Bool {
+    hasSystemd && hasUnit && (try? ServiceSettings.load())?.runs(directory) == true
+  }
+
+  /// Restarts the service with its stored command, and shows what it prints until it is ready.
+  public static func restart() async throws { try await restartAndShow() }
+
+  /// Returns once the machine no longer stands down. An exit would make systemd restart the service every 2 s. Blocks.
+  public static func waitWhileStoodDown(in directory: String) {
+    for second in 0... {
+      guard let refusal = refusal(in: directory) else { return }
+      if second % 3_600 == 0 {
+        printNow("martlet: \(refusal)")
+        Readiness.notify("STATUS=\(refusal)")
+      }
+      sleep(1)
+    }
+  }
+
+  /// Nil also for a record that can't be read, which `martlet up` reports.
+  private static func refusal(in directory: String) -> StartFailure? {
+    guard let record = try? HistoryPlan(directory: directory).record, record.rejoins == nil else { return nil }
+    return record.refusal(in: directory)
   }
 
   /// Stops the service, which leaves the pods running. Does nothing unless the service runs `dataDirectory`.

@@ -75,9 +75,10 @@ extension ClusterSnapshotCommand {
       commandName: "restore",
       abstract: "Restore a cluster from a snapshot or to a point in time, with this machine as its first member.",
       discussion: """
-        Try it with --dry-run, and then stop all machines of the old cluster. The backup is verified before anything \
-        changes, and existing data is moved to DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and \
-        the other machines rejoin it. A store-only snapshot from 'etcdctl snapshot save' works if the data directory \
+        Try it with --dry-run, and then stop all machines of the old cluster. While that has a quorum, the restore is \
+        only a rehearsal. The backup is verified before anything changes, and existing data is moved to \
+        DATA-DIR/before-restore-TIME. Then 'martlet up' runs the cluster, and 'martlet rejoin' brings each other \
+        machine into it. A store-only snapshot from 'etcdctl snapshot save' works if the data directory \
         still has the cluster's keys.
         """)
 
@@ -85,6 +86,8 @@ extension ClusterSnapshotCommand {
 
     @Flag(help: "Say what would come back and go, and change nothing. The cluster may run.")
     var dryRun: Bool = false
+
+    @OptionGroup var intent: RestoreIntent
 
     @Option(
       help: .init("To move in with etcd's snapshot: kubeadm's keys, usually /etc/kubernetes/pki.", valueName: "dir"))
@@ -115,7 +118,8 @@ extension ClusterSnapshotCommand {
         try await origin.withBackup(at: target, isRestore: true, in: scratch) { read, archive in
           let backup: ClusterBackup = try completed(read, in: scratch)
           if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
-          let (revision, replaced): (Int64, Int64) = try await preview(backup, isRunning: isRunning, in: scratch)
+          let (revision, replaced, servers) = try await preview(backup, isRunning: isRunning, in: scratch)
+          restore.history = await intent.decide(backup, servers: servers, in: directory, isRunning: isRunning)
           guard !dryRun else { return printNow("Nothing was changed.") }
           // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
           let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]
@@ -163,8 +167,10 @@ extension ClusterSnapshotCommand {
 
     /// Prints what the restore does.
     ///
-    /// - Returns: the revisions of the backup and of the store that it replaces.
-    private func preview(_ backup: ClusterBackup, isRunning: Bool, in scratch: Scratch) async throws -> (Int64, Int64) {
+    /// - Returns: the revisions of the backup and of the store that it replaces, and the backup's API servers.
+    private func preview(
+      _ backup: ClusterBackup, isRunning: Bool, in scratch: Scratch
+    ) async throws -> (Int64, Int64, [String]) {
       // Damaged files of the machine must not keep it from being restored.
       let past: ClusterPast =
         try (try? ClusterPast(dataDirectory: directory, keyFile: nil, scratch: scratch)).flatMap {
@@ -175,7 +181,9 @@ extension ClusterSnapshotCommand {
       do { present = try await .present(in: directory, isRunning: isRunning, past: past) } catch {
         warnings.append("the store that this replaces can't be read, and may be newer: \(error)")
       }
-      let restored: ClusterOutline = try past.read(backup) { try ClusterOutline($0, time: backup.time) }
+      let (restored, servers): (ClusterOutline, [String]) = try past.read(backup) {
+        (try ClusterOutline($0, time: backup.time), (try? $0.apiServers()) ?? [])
+      }
       let preview: RestorePreview = RestorePreview(restoring: restored, over: present)
       if !preview.replacesAnotherCluster, let old = backup.keys, let own = try? ClusterKeys(dataDirectory: directory),
         ["ca.crt", "sa.key", "admin.token"].contains(where: { old.files[$0] != own.files[$0] })
@@ -186,7 +194,7 @@ extension ClusterSnapshotCommand {
       for line in preview.summary { printNow(LogLines.escaped(line)) }
       if dryRun, let changes = preview.changes { printNow(changes) }
       for warning in warnings + preview.faults + preview.warnings { printNow(LogLines.escaped("Warning: \(warning).")) }
-      return (restored.revision, present?.revision ?? 0)
+      return (restored.revision, present?.revision ?? 0, servers)
     }
 
     private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore) {
@@ -195,9 +203,11 @@ extension ClusterSnapshotCommand {
       let service: String = directory == SystemService.dataDirectory ? " --service" : ""
       let portFlag: String = restore.storePorts == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
       let saved: String = service.isEmpty || !Disk.exists(ServiceSettings.path) ? "" : " (see \(ServiceSettings.path))"
+      let isRehearsal: Bool = restore.history.claim.isRehearsal
+      let next: String = isRehearsal ? "" : ", then run 'martlet rejoin' on each other machine"
       print(
         """
-        Start the cluster with its previous flags\(saved), then rejoin the other machines:
+        Start the \(isRehearsal ? "REHEARSAL" : "cluster") with its previous flags\(saved)\(next):
 
           martlet up\(service) --data-dir \(directory)\(portFlag)
         """)

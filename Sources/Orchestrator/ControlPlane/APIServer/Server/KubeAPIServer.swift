@@ -113,6 +113,8 @@ public final class KubeAPIServer: Sendable {
     public var makesStorageClass: Bool = true
     /// Adds to `/metrics` what the machine's other parts report.
     public var addMetrics: @Sendable (inout PrometheusText) -> Void = { _ in }
+    /// One more header for `/version`, by which `martlet up` shows the history of its store.
+    public var versionHeader: @Sendable () -> (name: String, value: String)? = { nil }
     /// The state of the machine's scheduled backups, as `Verdict` takes it.
     public var backups: @Sendable () -> Value = { .null }
     /// How far the store can go back to earlier releases; null if that is unknown.
@@ -257,7 +259,8 @@ public final class KubeAPIServer: Sendable {
         backups: configuration.backups, upgrade: configuration.upgrade),
       clusterVersion: VersionEndpoint(
         keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
-        own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]))
+        own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]),
+      versionHeader: configuration.versionHeader)
     let router = RequestRouter(
       authenticator: authenticator, authorizer: roles, nodeAuthorizer: nodeAuthorizer,
       resources: ResourceRouter(

@@ -8,8 +8,13 @@ struct ServerEndpoints: NonResourceEndpoints {
   let aggregation: Aggregation
   let pages: PageEndpoints
   let clusterVersion: VersionEndpoint
+  let versionHeader: @Sendable () -> (name: String, value: String)?
 
-  var version: HTTPResponse { documents.version }
+  var version: HTTPResponse {
+    var response: HTTPResponse = documents.version
+    if let header = versionHeader() { response.fields.append(header.name, header.value) }
+    return response
+  }
 
   func page(_ request: HTTPRequest, of user: UserInfo) async throws(StatusError) -> HTTPResponse {
     try await pages.answer(request, of: user)

@@ -1,0 +1,100 @@
+import ClusterPlan
+import KubeClient
+import Primitives
+
+/// Carries out `martlet rejoin` and `martlet reinstate`. Both only change files, which the next start acts on.
+public struct MachineRejoin {
+  private let directory: String
+
+  public init(directory: String) { self.directory = directory }
+
+  /// Asks the servers, and changes nothing.
+  public func plan(server given: Kubeconfig.Server?) async throws -> RejoinPlan {
+    // A copy would take its original's member and Node.
+    try CopyMark.check(in: directory)
+    let state: MachineState = try MachineState(directory: directory)
+    var record: HistoryRecord = try self.record()
+    record.claim.keys = (try? ClusterKeys(dataDirectory: directory))?.digest
+    let known: [String] = state.knownServers(in: directory, record) + [state.virtualServer].compactMap(\.self)
+    var answers: [ServerAnswer] = await HistoryProbe(directory: directory, state)
+      .ask(given.map { [$0.description] } ?? known + [state.apiServerURL].compactMap(\.self))
+    // A server of 0.3 makes no claim, but its store shows whether it was restored.
+    if let given, answers.first?.claim == nil, !answers.isEmpty, let port = state.storePort,
+      let list = try? await StoreMembership(
+        endpoints: [Kubeconfig.Server(host: given.host, port: port).description], directory: directory
+      ).list()
+    {
+      var claim: HistoryClaim = HistoryClaim()
+      claim.storeCluster = list.storeCluster
+      answers[0].claim = claim
+    }
+    return try RejoinPlan(
+      state, record, hasLostMember: state.store?.peers.isEmpty == false && MemberData(machine: directory).isLost,
+      given: given?.description, answers: answers, advice: HistoryAdvice(directory: directory))
+  }
+
+  /// Whether the plan takes the machine to another history, in which its pods may not exist.
+  public func changesHistory(_ plan: RejoinPlan) throws -> Bool {
+    switch plan {
+    case .join: true
+    case .follow(let target): try target.claim?.isSame(as: record().claim) == false
+    case .stay, .findPeer: false
+    }
+  }
+
+  /// Call it while the machine is stopped.
+  public func apply(_ plan: RejoinPlan) throws {
+    var record: HistoryRecord = try self.record()
+    switch plan {
+    case .stay: break
+    case .follow(let target):
+      try ServerFile(directory: directory).replace(by: [target.url])
+      try MachineState.update(in: directory) { $0.workerOf = target.url }
+      try HistoryRecord(joining: target.claim).save(directory: directory)
+    case .join(let target):
+      record.rejoins = target.machine
+      try record.save(directory: directory)
+    case .findPeer(let url):
+      try MachineState.update(in: directory) { state in
+        guard let host = Kubeconfig.Server(url: url)?.host else { return }
+        // The machines' members need not have the same port.
+        let ports: Set<Int> = Set((state.store?.peers ?? []).compactMap { Kubeconfig.Server(url: $0)?.port })
+        state.store?.movedPeers = ports.sorted().map { Kubeconfig.Server(host: host, port: $0).description }
+        state.store?.peerHints = nil
+      }
+    }
+  }
+
+  /// Undoes a standing down, and the mark of a copy.
+  ///
+  /// - Returns: false if the machine had neither.
+  public func reinstate() throws -> Bool {
+    let wasCopy: Bool = try CopyMark.remove(in: directory)
+    var record: HistoryRecord = try self.record()
+    guard record.replacedBy != nil || record.rejoins != nil else { return wasCopy }
+    guard try MachineState(directory: directory).isJoining != true else {
+      throw StartFailure(
+        "this machine has begun to rejoin, and its former store is in \(directory)/\(OwnFiles.asidePrefix)TIME: finish "
+          + "with \(HistoryAdvice(directory: directory).command("rejoin"))")
+    }
+    try MemberData(machine: directory).reinstate(despite: record.replacedBy?.id)
+    record.reinstate(now: HistoryRecord.now)
+    try record.save(directory: directory)
+    return true
+  }
+
+  private func record() throws -> HistoryRecord { try HistoryPlan(directory: directory).record }
+}
+
+extension HistoryPlan {
+  /// The plan of a machine whose parts are stopped.
+  public init(directory: String) throws {
+    let data: MemberData = MemberData(machine: directory)
+    self.init(try HistoryRecord(directory: directory), storeCluster: data.storeCluster, lastWrite: data.lastWrite)
+  }
+}
+
+extension MachineState {
+  /// The client port of the machine's own member.
+  var storePort: Int? { storeURL.flatMap { Kubeconfig.Server(url: $0)?.port } }
+}

@@ -1,0 +1,45 @@
+import ArgumentParser
+import Backup
+import ClusterPlan
+import Diagnostics
+import Machines
+import Primitives
+
+/// The flags that say whether a restore replaces its cluster or rehearses, and the choice without them.
+struct RestoreIntent: ParsableArguments {
+  @Flag(help: "Replace the cluster even if it still serves: its machines stand down.")
+  var replace: Bool = false
+
+  @Flag(help: "Start a copy that leaves the cluster alone (default: if the cluster still has a quorum).")
+  var rehearse: Bool = false
+
+  func validate() throws {
+    if replace, rehearse { throw ValidationError("give --replace or --rehearse, not both") }
+  }
+
+  /// Asks the original's machines, and prints the outcome.
+  ///
+  /// - Parameter servers: the API servers that the backup's store names.
+  func decide(
+    _ backup: ClusterBackup, servers: [String], in directory: String, isRunning: Bool
+  ) async -> HistoryRecord {
+    let original: OriginalCluster = OriginalCluster(backup, servers: servers, directory: directory)
+    let answers: [ServerAnswer] = await original.ask(isRunningHere: isRunning)
+    let record: HistoryRecord = HistoryRecord(
+      restoring: replace ? .forced : rehearse ? .rehearsal : nil,
+      id: GoText.hexadecimal(UInt64.random(in: 1 ... .max), digits: 16), after: original.claims,
+      servers: original.servers, answers: answers)
+    let serving: [String] = Set(answers.filter(\.isInUse).map(\.machine)).sorted()
+    let finding: String = serving.isEmpty ? "" : ": the cluster still serves at \(serving.joined(separator: ", "))"
+    switch record.claim.kind {
+    case .rehearsal:
+      printNow(
+        "This is a REHEARSAL\(finding). It takes no virtual IP, reaches no node of the original, and takes no backups. "
+          + (rehearse ? "" : "To replace the cluster, stop its machines first, or give --replace."))
+    case .forced: printNow("This replaces the cluster\(finding). Its machines stand down once this one has started.")
+    case .replacement, .original:
+      printNow("This replaces the cluster: no other machine of it answers with a quorum. Those that return stand down.")
+    }
+    return record
+  }
+}
