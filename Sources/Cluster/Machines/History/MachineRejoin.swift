@@ -48,9 +48,12 @@ public struct MachineRejoin {
     switch plan {
     case .stay: break
     case .follow(let target):
-      try ServerFile(directory: directory).replace(by: [target.url])
+      let file: ServerFile = ServerFile(directory: directory)
+      var next: HistoryRecord = HistoryRecord(joining: target.claim)
+      next.formerServers.merge((record.formerServers + file.servers.map(\.description)).filter { $0 != target.url })
+      try file.replace(by: [target.url])
       try MachineState.update(in: directory) { $0.workerOf = target.url }
-      try HistoryRecord(joining: target.claim).save(directory: directory)
+      try next.save(directory: directory)
     case .join(let target):
       record.rejoins = target.machine
       try record.save(directory: directory)

@@ -77,9 +77,9 @@ public struct MachineJoin: Sendable {
         try await joinControlPlane(&state, name: name, key: key, isReplaced: isReplaced)
       } else {
         try await joinAsNode(&state, name: name, directory: folder.isEmpty ? directory : "\(directory)/\(folder)")
-        // A service repeats its command for ever, and that server may have been replaced since. With a token, it is a
-        // candidate: the worker's `HistoryWatch` drops it again if it belongs to another history.
-        guard !hasJoined || request.token != nil else { return }
+        // A service repeats its command for ever, and that server may have been replaced or moved since. A new one is
+        // a candidate: the worker's `HistoryWatch` drops it again if it belongs to another history.
+        if hasJoined, request.token == nil || record.formerServers.contains("\(request.server)") { return }
         state.workerOf = "\(request.server)"
         if !hasJoined { try HistoryRecord(joining: await claim(of: state)).save(directory: directory) }
         try ServerFile(directory: directory).add([request.server])
@@ -217,7 +217,7 @@ public struct MachineJoin: Sendable {
     }
     let keys = try ClusterKeys(files: secret.files)
     if let connect {
-      try await checkName(name, by: try connect())
+      try await checkName(name, isRejoining: replacing == ["store"], by: try connect())
       try checkEncryption(keys, against: await EncryptionReport(connect))
     }
     for port in secret.storePort.map({ [$0, $0 + 1] }) ?? []
@@ -315,7 +315,7 @@ public struct MachineJoin: Sendable {
 
   /// Refuses the name of a live node. The Node's status isn't enough to decide that: after a restore every node looks
   /// ready for a while.
-  private func checkName(_ name: String, by client: APIClient) async throws {
+  private func checkName(_ name: String, isRejoining: Bool, by client: APIClient) async throws {
     guard options.nodeCount > 0 else { return }
     let status: Value
     do { status = try await client.get(.nodes, name: name)["status"] } catch let error as StatusError
@@ -327,6 +327,12 @@ public struct MachineJoin: Sendable {
       let port = status["daemonEndpoints"]["kubeletEndpoint"]["Port"].int,
       await HTTPProbe.isListening(host: host, port: Int(port))
     else { return }
-    throw StartFailure("the name \(name) is taken by the node at \(host): give this machine another --node-name")
+    let taken: String = "the name \(name) is taken by the node at \(host)"
+    guard isRejoining else { throw StartFailure(taken + ": give this machine another --node-name") }
+    let advice: HistoryAdvice = HistoryAdvice(directory: directory)
+    throw StartFailure(
+      "\(taken), and this machine's volumes are bound to it. Restart that machine with another --node-name, and run "
+        + "\(advice.command("rejoin")) again. Or run \(advice.command("up --node-name \(name)-old")) with this machine's "
+        + "other flags, which leaves those volumes unused")
   }
 }

@@ -1,6 +1,7 @@
 import ClusterPlan
 import Diagnostics
 import Glibc
+import HTTP1Client
 import Images
 import IngressRules
 import KubeAPI
@@ -174,6 +175,15 @@ final class Nodes: Part {
     return "the API is reachable; the node's last log lines (\(agent.logPath)): \(agent.logTail(lines: 3))"
   }
 
+  /// Whether another machine has taken a name that this one had, as a restored machine may.
+  private func runsElsewhere(_ node: NodeView) async -> Bool {
+    let addresses: [Value] = node.object["status"]["addresses"].elements
+    guard let host = addresses.first(where: { $0["type"] == "InternalIP" })?["address"].string.flatMap({ IPAddress($0) }),
+      !MachineNetwork.addresses.contains(host), shape.bridge?.blocks.contains(where: { $0.contains(host) }) != true
+    else { return false }
+    return await HTTPProbe.isListening(host: "\(host)", port: shape.kubeletPort)
+  }
+
   /// Deletes the Nodes that an earlier start ran on this machine and this start doesn't, so that their pods and volumes
   /// move at once.
   private func forgetFormerNodes(_ api: APIClient) async {
@@ -182,6 +192,10 @@ final class Nodes: Part {
     where !shape.nodes.contains(where: { $0.name == node.name }) {
       let files = "\(shape.directory)/pki/node-\(node.name)"
       guard Glibc.access(files + ".crt", F_OK) == 0, let heir = shape.nodes.first else { continue }
+      if await runsElsewhere(node) {
+        unlink(files + ".crt")
+        continue
+      }
       do {
         let volumes = try await LocalVolumes.move(
           of: node.name, below: shape.directory, to: heir.name, in: heir.directory, client: api)
