@@ -32,7 +32,9 @@ public struct ClusterBackup: Sendable {
 
   /// The history that the backup is from; nil if a release before 0.4 wrote it.
   var historyID: String? {
-    (try? SnapshotRestore.historyID(of: store, fileSystem: LinuxFileSystem())).flatMap { $0 == 0 ? nil : $0.historyText }
+    (try? SnapshotRestore.historyID(of: store, fileSystem: LinuxFileSystem())).flatMap {
+      $0 == 0 ? nil : $0.historyText
+    }
   }
 
   /// - Parameter path: absolute; a snapshot of the cluster, or of its store alone.

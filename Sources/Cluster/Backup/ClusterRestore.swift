@@ -54,7 +54,9 @@ public struct ClusterRestore {
     }
     // The store is moved into place last, so that it is never paired with another cluster's keys.
     let new: [String] =
-      (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + [HistoryRecord.fileName, "store"]
+      (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + [
+        HistoryRecord.fileName, "store",
+      ]
     var outdated: [String] = ["api-servers", BackupStatus.fileName, CopyMark.fileName]
     outdated += try Disk.list(directory).filter { $0.hasPrefix(OwnFiles.rehearsalPrefix) }
     // The former kubeconfig may name the virtual IP, and so lead to the original until the first start.

@@ -81,8 +81,8 @@ public struct MachineState: Codable, Equatable, Sendable {
 
   public init() {}
 
-  /// The folder of the first node; nil on a machine that has had none. It outlasts a loss of this file, so that the node
-  /// finds its volumes and its trash whatever the machine's role is now.
+  /// The folder of the first node; nil on a machine that has had none. It outlasts a loss of this file, so that the
+  /// node finds its volumes and its trash whatever the machine's role is now.
   public func nodeFolder(hasFolder: (String) -> Bool) -> String? {
     if let firstNode { return firstNode.folder }
     // A worker keeps its node's files in the data directory itself.

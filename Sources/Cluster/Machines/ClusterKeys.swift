@@ -51,7 +51,9 @@ public struct ClusterKeys: Sendable, Equatable {
 
   /// Identifies the keys that a machine can't take from the store, and reveals nothing about them.
   public var digest: String {
-    let texts: [String] = ["ca.key", "sa.key", "etcd/ca.key", "front-proxy/ca.key", "admin.token"].map { files[$0] ?? "" }
+    let texts: [String] = ["ca.key", "sa.key", "etcd/ca.key", "front-proxy/ca.key", "admin.token"].map {
+      files[$0] ?? ""
+    }
     return SHA256.hash(data: Data(texts.joined().filter { !$0.isWhitespace }.utf8)).prefix(8)
       .map { GoText.hexadecimal(UInt64($0), digits: 2) }.joined()
   }

@@ -34,7 +34,8 @@ public enum CopyMark {
     let advice: HistoryAdvice = HistoryAdvice(directory: directory)
     return StartFailure(
       "this machine has the same data directory as the one at \(original), which is in the cluster. One is a copy of the "
-        + "other. If this is the copy, \(advice.leaveAndJoin). If this is the original, its volumes may be the newer ones: "
-        + "turn the other machine off for good, and run \(advice.command("reinstate"))")
+        + "other. If this is the copy, \(advice.leaveAndJoin). If this is the original, "
+        + "its volumes may be the newer ones: turn the other machine off for good, and run "
+        + "\(advice.command("reinstate"))")
   }
 }

@@ -29,7 +29,9 @@ extension ClusterShape {
     let api = Exposure(part: "API", place: Self.place(host, apiPorts), admitted: "certificates and tokens" + anonymous)
     guard hasDoorbell else { return [api] }
     let place: String = Self.place("\(address)", [apiPorts[0]]) + "/udp"
-    return [api, Exposure(part: "restores", place: place, admitted: "anyone; only the cluster's CA can prove a restore")]
+    return [
+      api, Exposure(part: "restores", place: place, admitted: "anyone; only the cluster's CA can prove a restore"),
+    ]
   }
 
   private var storeExposures: [Exposure] {

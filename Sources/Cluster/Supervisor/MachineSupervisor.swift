@@ -222,7 +222,8 @@ public final class MachineSupervisor {
       "https://\($0.urlHost):\(options.apiPorts[0])"
     }
     try state.save(directory: options.directory)
-    return ClusterShape(options, state: state, history: history, address: address, bridge: bridge, isIsolated: isIsolated)
+    return ClusterShape(
+      options, state: state, history: history, address: address, bridge: bridge, isIsolated: isIsolated)
   }
 
   private func decideNetwork(_ state: MachineState, among used: [UsedNetwork]) throws -> ClusterNetwork {

@@ -55,7 +55,9 @@ extension Preflight {
       try NodeName.check(node.name, origin: "the name")
     }
     try checkFounders(of: shape)
-    if shape.options.virtualIPSetting != nil, !shape.history.yieldsVirtualIP, let problem = VirtualAddress.problem(of: shape) {
+    if shape.options.virtualIPSetting != nil, !shape.history.yieldsVirtualIP,
+      let problem = VirtualAddress.problem(of: shape)
+    {
       throw StartFailure(problem)
     }
     if !shape.members.isEmpty { mkdir(shape.directory + "/store", 0o755) }

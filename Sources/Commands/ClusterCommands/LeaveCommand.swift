@@ -15,7 +15,9 @@ struct LeaveCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp(DataDirectory.help))
   var dataDir: String?
 
-  @Flag(help: "Don't contact or change the cluster, and move the store and keys aside. For a clone, or if the cluster is gone.")
+  @Flag(
+    help:
+      "Don't contact or change the cluster, and move the store and keys aside. For a clone, or if the cluster is gone.")
   var local: Bool = false
 
   func run() async throws {

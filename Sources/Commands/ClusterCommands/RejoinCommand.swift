@@ -50,7 +50,9 @@ struct RejoinCommand: AsyncParsableCommand {
     try rejoin.apply(plan)
     Preflight.unlock()
     let last: LastStart? = LastStart.read(in: directory)
-    if !noStart, last?.isService ?? SystemService.isInstalled(for: directory) { return try await SystemService.restart() }
+    if !noStart, last?.isService ?? SystemService.isInstalled(for: directory) {
+      return try await SystemService.restart()
+    }
     guard !noStart, let last else {
       return say("now start this machine with its usual flags: \(HistoryAdvice(directory: directory).command("up"))")
     }

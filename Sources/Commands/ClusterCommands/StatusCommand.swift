@@ -69,9 +69,10 @@ struct StatusCommand: AsyncParsableCommand {
     )
     let claim: HistoryClaim = served ?? record?.claim ?? HistoryClaim()
     let fault: (cause: String, remedy: String)? =
-      record?.replacedBy.map(advice.stoodDown) ?? (claim.rivals.isEmpty ? nil : advice.split(claim))
+      record?.replacedBy.map(advice.stoodDown) ?? (claim.isSplit ? advice.split(claim) : nil)
     guard let text = fault ?? (claim.isRehearsal ? advice.rehearsal : nil) else { return }
-    status["headlines"] = Value([text.cause.prefix(1).uppercased() + text.cause.dropFirst()] + status["headlines"].strings)
+    status["headlines"] = Value(
+      [text.cause.prefix(1).uppercased() + text.cause.dropFirst()] + status["headlines"].strings)
     status["history"] = ["rehearsal": Value(claim.isRehearsal), "remedy": Value(text.remedy)]
     if fault != nil { status["verdict"] = "failing" }
   }

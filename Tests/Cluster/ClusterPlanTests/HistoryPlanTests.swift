@@ -95,7 +95,7 @@ import Testing
   @Test func aClusterThatKeptServingGoesOnForGood() {
     var plan = serving(until: 1_100)
     plan.observed([answer("x", Self.restored)], peers: [], now: 1_100)
-    #expect(plan.record.replacedBy == nil && plan.record.claim.rivals == ["x"] && !plan.record.yieldsVirtualIP)
+    #expect(plan.record.replacedBy == nil && plan.record.claim.isSplit && !plan.record.yieldsVirtualIP)
     plan.stopped()
     var next = HistoryPlan(plan.record, storeCluster: "store-o", lastWrite: nil)
     next.observed([answer("x", Self.restored)], peers: [], now: 5_000)
@@ -164,7 +164,8 @@ import Testing
   }
 
   @Test func aRecordAboutOtherDataIsDropped() {
-    #expect(HistoryPlan(plan(Self.restored).record, storeCluster: "else", lastWrite: nil).record.claim.kind == .original)
+    #expect(
+      HistoryPlan(plan(Self.restored).record, storeCluster: "else", lastWrite: nil).record.claim.kind == .original)
   }
 
   @Test func theNewerSideLeavesTheVirtualIPToAnOlderOneThatWillReturn() {
@@ -181,6 +182,18 @@ import Testing
     waited.observed([], peers: [], now: 1_900)
     rejoined.observed([answer("b", Self.restored)], peers: ["b"], now: 1_700)
     #expect(!waited.record.yieldsVirtualIP && rejoined.record.claim.rivals.isEmpty)
+  }
+
+  @Test func rivalsMakeASplitOnlyIfTheyDoNotStandDown() {
+    var (waiting, ofEarlierRelease) = (plan(Self.restored), plan(Self.restored))
+    for (time, isSplit) in [(1_100, false), (1_120, false), (1_130, true)] as [(Int64, Bool)] {
+      waiting.checked(hasQuorum: true, now: time)
+      waiting.observed([answer("b", Self.original())], peers: [], now: time)
+      #expect(waiting.record.claim.isSplit == isSplit)
+    }
+    ofEarlierRelease.record.formerServers = ["b"]
+    ofEarlierRelease.observed([answer("b", nil)], peers: [], now: 1_100)
+    #expect(ofEarlierRelease.record.claim.isSplit)
   }
 
   // MARK: Workers

@@ -14,11 +14,13 @@ public struct HistoryAdvice: Sendable {
     return "'martlet \(words) --data-dir \(path)'"
   }
 
-  private var rejoinElsewhere: String { command("rejoin --server https://ADDRESS:\(port)") }
+  private static func place(_ server: String?) -> String { server.map { " at " + $0 } ?? "" }
+
+  public var rejoinElsewhere: String { command("rejoin --server https://ADDRESS:\(port)") }
 
   public func stoodDown(for replacement: HistoryRecord.Replacement) -> (cause: String, remedy: String) {
     (
-      "this machine has stood down: its cluster was replaced by a restore\(replacement.server.map { " at " + $0 } ?? "")",
+      "this machine has stood down: its cluster was replaced by a restore" + Self.place(replacement.server),
       "To bring it into the restored cluster with its volumes, run \(command("rejoin")). If the restore was a mistake, "
         + "stop the restored machines, and run \(command("reinstate"))"
     )
@@ -29,7 +31,8 @@ public struct HistoryAdvice: Sendable {
       "the cluster is split: since a restore, another history of it serves at \(claim.rivals.flagValue), and the two "
         + "share no writes",
       "Choose a side, and bring over each machine of the other one, workers too. To keep this side, run "
-        + "'martlet rejoin --server \(claim.server ?? "https://ADDRESS:\(port)")' on the others. To give it up, run "
+        + "'martlet rejoin --server \(claim.server ?? "https://ADDRESS:\(port)")' on the others, with their "
+        + "--data-dir. To give it up, run "
         + "\(command("rejoin --server " + (claim.rivals.first ?? ""))) here"
     )
   }
@@ -38,8 +41,8 @@ public struct HistoryAdvice: Sendable {
     (
       "this cluster is a REHEARSAL of a restore: it has no virtual IP, reaches no node of the original, and takes no "
         + "backups",
-      "To replace the original, run \(command("down")), and restore again with --replace. To make this a machine of the "
-        + "original, run \(command("rejoin"))"
+      "To replace the original, run \(command("down")), and restore again with --replace. To make this a machine "
+        + "of the original, run \(command("rejoin"))"
     )
   }
 
@@ -49,8 +52,8 @@ public struct HistoryAdvice: Sendable {
 
   /// For a machine that reaches none of the servers that it knows.
   public var serversHaveMoved: String {
-    "if the servers have new addresses, or the cluster was restored on another machine, run \(rejoinElsewhere) with the "
-      + "address of another control-plane machine"
+    "if the servers have new addresses, or the cluster was restored on another machine, run \(rejoinElsewhere) "
+      + "with the address of another control-plane machine"
   }
 
   /// For a worker whose servers all belong to other histories.
@@ -60,7 +63,7 @@ public struct HistoryAdvice: Sendable {
   }
 
   func nobodyAnswers(at server: String?) -> String {
-    "no cluster to rejoin answers\(server.map { " at " + $0 } ?? ""), and nothing was changed. Start it and try again, or "
+    "no cluster to rejoin answers\(Self.place(server)), and nothing was changed. Start it and try again, or "
       + "name one of its servers: \(rejoinElsewhere). If it has another CA than this machine, \(leaveAndJoin)"
   }
 

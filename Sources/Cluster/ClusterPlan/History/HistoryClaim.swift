@@ -41,6 +41,8 @@ public struct HistoryClaim: Codable, Equatable, Sendable {
   public var served: [Period] = []
   /// The API servers of other histories that serve beside this one.
   public var rivals: [String] = []
+  /// Whether the operator must choose between this history and its rivals. False while they may yet stand down.
+  public var isSplit: Bool = false
   /// Where the machine's API server and store member are, for a caller that came by the virtual IP.
   public var server: String?
   public var storePort: Int?

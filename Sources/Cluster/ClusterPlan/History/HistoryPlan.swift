@@ -23,6 +23,8 @@ public struct HistoryPlan: Sendable {
   private enum Limits {
     /// A quorum that is lost for fewer seconds, as in an election, counts as kept.
     static let quorumGap: Int64 = 20
+    /// After this many seconds, older rivals that still serve won't stand down: they can't hear this machine.
+    static let handover: Int64 = 30
     /// For how many seconds a rival that will never stand down keeps the virtual IP while it is silent, as in a reboot.
     static let splitHold: Int64 = 600
     /// The end of that time is stored no more often than this.
@@ -34,6 +36,8 @@ public struct HistoryPlan: Sendable {
   /// Nil until the store has had a quorum in this run.
   private var lastQuorum: Int64?
   private var hasQuorum: Bool = false
+  /// Since when rivals that serve could have seen this machine serve.
+  private var rivalsSince: Int64?
 
   /// - Parameters:
   ///   - storeCluster: the cluster ID in the machine's store data; nil if there is none yet.
@@ -132,11 +136,17 @@ public struct HistoryPlan: Sendable {
     guard !rivals.isEmpty else {
       let hasComeOver: Bool = own.contains { record.claim.rivals.contains($0.machine) }
       if !hasComeOver, now < record.splitHeldUntil ?? 0 { return }
-      (record.claim.rivals, record.yieldsVirtualIP, record.splitHeldUntil) = ([], false, nil)
+      (record.claim.rivals, record.claim.isSplit, rivalsSince) = ([], false, nil)
+      (record.yieldsVirtualIP, record.splitHeldUntil) = (false, nil)
       return
     }
     let older: [HistoryClaim] = rivals.map { $0.claim ?? HistoryClaim() }.filter(record.claim.replaces)
     (record.claim.rivals, record.yieldsVirtualIP) = (Set(rivals.map(\.machine)).sorted(), !older.isEmpty)
+    if hasQuorum { rivalsSince = rivalsSince ?? now }
+    let willStandDown: Bool = rivals.allSatisfy {
+      $0.claim.map { record.claim.replaces($0) && !$0.hasOutlasted(record.claim) } ?? false
+    }
+    if !willStandDown || now - (rivalsSince ?? now) >= Limits.handover { record.claim.isSplit = true }
     if older.contains(where: { $0.hasOutlasted(record.claim) }), now + Limits.splitHold > record.splitHeldUntil ?? 0 {
       record.splitHeldUntil = now + Limits.splitHold + Limits.holdStep
     }

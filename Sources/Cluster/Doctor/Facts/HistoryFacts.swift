@@ -7,9 +7,13 @@ struct HistoryFacts {
 
   /// None for a machine of the only history.
   var findings: [Finding] {
-    if let text = record.replacedBy.map(advice.stoodDown) { return [.failure("StoodDown", text.cause, remedy: text.remedy)] }
-    if record.claim.isRehearsal { return [.warning("Rehearsal", advice.rehearsal.cause, remedy: advice.rehearsal.remedy)] }
-    guard !record.claim.rivals.isEmpty, case let text = advice.split(record.claim) else { return [] }
+    if let text = record.replacedBy.map(advice.stoodDown) {
+      return [.failure("StoodDown", text.cause, remedy: text.remedy)]
+    }
+    if record.claim.isRehearsal {
+      return [.warning("Rehearsal", advice.rehearsal.cause, remedy: advice.rehearsal.remedy)]
+    }
+    guard record.claim.isSplit, case let text = advice.split(record.claim) else { return [] }
     return [.failure("ClusterSplit", text.cause, remedy: text.remedy)]
   }
 }

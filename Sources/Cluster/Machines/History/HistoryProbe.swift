@@ -142,7 +142,9 @@ public final class HistoryProbe: Sendable {
   private static func pool(for url: String, tls: TLSConfiguration) -> HTTPConnectionPool? {
     guard let server = Kubeconfig.Server(url: url) else { return nil }
     var settings: HTTPConnectionPool.Settings = .init(host: server.host, port: server.port, tls: tls)
-    (settings.serverName, settings.connectTimeout, settings.bodyTimeout) = (serverName, timeouts.connect, timeouts.answer)
+    (settings.serverName, settings.connectTimeout, settings.bodyTimeout) = (
+      serverName, timeouts.connect, timeouts.answer
+    )
     return try? HTTPConnectionPool(settings: settings)
   }
 }

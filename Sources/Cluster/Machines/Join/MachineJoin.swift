@@ -184,7 +184,8 @@ public struct MachineJoin: Sendable {
     throw StartFailure("the cluster serves Kubernetes \(served): join without --emulated-version=\(wanted)")
   }
 
-  private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8], isReplaced: Bool) async throws {
+  private func joinControlPlane(_ state: inout MachineState, name: String, key: [UInt8], isReplaced: Bool) async throws
+  {
     guard let token = request.token, let hash = request.authorityHash else {
       throw UsageFailure("--control-plane needs --token and --ca-cert-hash: 'martlet token create' prints them")
     }
@@ -332,7 +333,7 @@ public struct MachineJoin: Sendable {
     let advice: HistoryAdvice = HistoryAdvice(directory: directory)
     throw StartFailure(
       "\(taken), and this machine's volumes are bound to it. Restart that machine with another --node-name, and run "
-        + "\(advice.command("rejoin")) again. Or run \(advice.command("up --node-name \(name)-old")) with this machine's "
-        + "other flags, which leaves those volumes unused")
+        + "\(advice.command("rejoin")) again. Or run \(advice.command("up --node-name \(name)-old")) with this "
+        + "machine's other flags, which leaves those volumes unused")
   }
 }

@@ -2,9 +2,6 @@ import ClusterPlan
 
 /// Keeps a machine from starting anything until it has looked for other histories of its cluster.
 struct HistoryGate: Part {
-  /// How long a replacement waits for the servers that it has asked to stand down, before it reports that it is ready.
-  private static let handover: Duration = .seconds(15)
-
   let shape: ClusterShape
   let processes: ProcessTable
   let watch: HistoryWatch
@@ -20,15 +17,14 @@ struct HistoryGate: Part {
   func finishStart() async throws {
     watch.describeMachine()
     try await watch.answerCalls()
-    if watch.record.yieldsVirtualIP {
-      let end: ContinuousClock.Instant = .now + Self.handover
-      try await processes.wait("the replaced cluster", "stood down", while: .now < end && watch.record.splitHeldUntil == nil)
-      {
-        !watch.record.yieldsVirtualIP
+    // The wait is short: rivals that don't stand down make a split.
+    if !watch.record.claim.rivals.isEmpty {
+      try await processes.wait("the replaced cluster", "stood down", while: !watch.record.claim.isSplit) {
+        watch.record.claim.rivals.isEmpty
       }
       try watch.check()
     }
-    if !watch.record.claim.rivals.isEmpty { shape.warn(shape.advice.split(watch.record.claim)) }
+    if watch.record.claim.isSplit { shape.warn(shape.advice.split(watch.record.claim)) }
   }
 
   func stop() { watch.stop() }

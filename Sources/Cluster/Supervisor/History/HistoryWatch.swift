@@ -20,6 +20,7 @@ final class HistoryWatch: Sendable {
     static let ring: Duration = .seconds(1)
     /// How long a machine that knows no serving peer listens before it starts. It hears at least one ring.
     static let listening: Duration = .milliseconds(1_200)
+    static let firstAttempts: Int = 2
     /// The pause between two rounds while something is going on, and otherwise.
     static let pause: (eager: Duration, quiet: Duration) = (.seconds(2), .seconds(6))
     /// For how many seconds a replacement rings machines that never answer. Their addresses may go to other hosts.
@@ -96,7 +97,9 @@ final class HistoryWatch: Sendable {
     let listened: ContinuousClock.Instant = .now + Limits.listening
     let answers: [ServerAnswer] = await round(isStoreRunning: false)
     try check()
-    if shape.state.store?.peers.isEmpty == false, !answers.contains(where: { $0.claim.map(record.claim.isSame) ?? true }) {
+    if shape.state.store?.peers.isEmpty == false,
+      !answers.contains(where: { $0.claim.map(record.claim.isSame) ?? true })
+    {
       try await Task.sleep(until: listened)
       try await answerCalls(isStoreRunning: false)
     }
@@ -168,9 +171,11 @@ final class HistoryWatch: Sendable {
     if !isStoreRunning, let join = shape.options.join, join.token != nil { urls.merge([join.server.description]) }
     urls.merge(callers + (before.isFresh ? [] : [machine.virtualServer].compactMap(\.self)), most: .max)
     urls.removeAll { $0 == shape.apiServerURL && !shape.isWorker }
-    let answers: [ServerAnswer] =
-      before.isFresh
-      ? await probe.askOriginal(urls, virtualIP: machine.virtualServer) : await probe.ask(urls, quietFor: before.claim)
+    var answers: [ServerAnswer] = before.isFresh ? [] : await probe.ask(urls, quietFor: before.claim)
+    // A link that has just come up may lose a connection, and this answer decides between replacing and rehearsing.
+    for _ in 0..<Limits.firstAttempts where before.isFresh && !answers.contains(where: \.isInUse) {
+      answers = await probe.askOriginal(urls, virtualIP: machine.virtualServer)
+    }
     if shape.isWorker {
       if !Task.isCancelled { follow(answers, on: machine) }
       return answers
@@ -202,9 +207,16 @@ final class HistoryWatch: Sendable {
         "warning: the original cluster serves at {server}, so this restore becomes a REHEARSAL",
         metadata: ["server": "\(original.machine)"])
     }
-    guard after.replacedBy == nil, after.claim.rivals != before.claim.rivals else { return }
-    guard !after.claim.rivals.isEmpty else { return say("no other history of the cluster serves any more") }
-    shape.warn(shape.advice.split(after.claim))
+    guard after.replacedBy == nil else { return }
+    if after.claim.isSplit {
+      if !before.claim.isSplit { shape.warn(shape.advice.split(after.claim)) }
+    } else if after.claim.rivals.isEmpty {
+      if !before.claim.rivals.isEmpty { say("no other history of the cluster serves any more") }
+    } else if before.claim.rivals.isEmpty {
+      say(
+        "asking the replaced cluster to stand down: {servers}", metadata: ["servers": "\(after.claim.rivals.flagValue)"]
+      )
+    }
   }
 
   private func follow(_ answers: [ServerAnswer], on machine: MachineState) {

@@ -25,8 +25,8 @@ extension UpOptions {
 }
 
 extension ClusterShape {
-  /// Points the PersistentVolumes of the machine's real nodes into the folders of the rehearsal's, as after a move of the
-  /// data directory. A rehearsal's pods would otherwise write to the real volumes.
+  /// Points the PersistentVolumes of the machine's real nodes into the folders of the rehearsal's, as after a move of
+  /// the data directory. A rehearsal's pods would otherwise write to the real volumes.
   func redirectVolumes() throws {
     for (index, node) in nodes.enumerated() where !Disk.exists(node.directory + "/volumes/.homes") {
       let folder: String = index == 0 ? state.firstNode?.folder ?? "" : "node-\(index + 1)"

@@ -178,7 +178,8 @@ final class Nodes: Part {
   /// Whether another machine has taken a name that this one had, as a restored machine may.
   private func runsElsewhere(_ node: NodeView) async -> Bool {
     let addresses: [Value] = node.object["status"]["addresses"].elements
-    guard let host = addresses.first(where: { $0["type"] == "InternalIP" })?["address"].string.flatMap({ IPAddress($0) }),
+    guard
+      let host = addresses.first(where: { $0["type"] == "InternalIP" })?["address"].string.flatMap({ IPAddress($0) }),
       !MachineNetwork.addresses.contains(host), shape.bridge?.blocks.contains(where: { $0.contains(host) }) != true
     else { return false }
     return await HTTPProbe.isListening(host: "\(host)", port: shape.kubeletPort)

@@ -60,7 +60,7 @@ final class StoreMembers: Part {
           return nil
         }
         return "the other members have another store. If the cluster was restored, run "
-          + "\(shape.advice.command("rejoin --server https://ADDRESS:\(state.apiPort)")) with the restored machine's address"
+          + shape.advice.rejoinElsewhere + " with the restored machine's address"
       }
       try await processes.wait(
         "store member \(member.name)", member.clientURL, cause: cause, while: isNeeded(member.name)

@@ -40,7 +40,7 @@ final class VirtualAddress: Part {
   /// Why this machine can't hold the cluster's virtual IP; nil if it can, or there is none.
   static func problem(of shape: ClusterShape) -> String? {
     guard let address = shape.virtualIP else { return nil }
-    if shape.history.yieldsVirtualIP { return "the cluster from before the restore still serves, and keeps \(address)" }
+    if shape.history.yieldsVirtualIP { return "the cluster from before the restore keeps \(address) while it serves" }
     let own: [String] = (shape.state.store?.peers ?? []).compactMap { Kubeconfig.Server(url: $0)?.host }
     if (own + shape.addresses.map(\.description)).contains(address.description) {
       return "the virtual IP \(address) is a machine's own address: choose one that nobody uses"

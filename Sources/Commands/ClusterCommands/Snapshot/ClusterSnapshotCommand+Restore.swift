@@ -184,7 +184,8 @@ extension ClusterSnapshotCommand {
       let (restored, servers): (ClusterOutline, [String]) = try past.read(backup) {
         (try ClusterOutline($0, time: backup.time), (try? $0.apiServers()) ?? [])
       }
-      let preview: RestorePreview = RestorePreview(restoring: restored, over: present)
+      let volumes: VolumeHistory = await origin.place.volumeHistory(after: restored, past: past)
+      let preview: RestorePreview = RestorePreview(restoring: restored, over: present, volumes: volumes)
       if !preview.replacesAnotherCluster, let old = backup.keys, let own = try? ClusterKeys(dataDirectory: directory),
         ["ca.crt", "sa.key", "admin.token"].contains(where: { old.files[$0] != own.files[$0] })
       {

@@ -147,7 +147,8 @@ class Rehearsals(ThreeAndAWorker):
         fresh.machine.reconnect()
         for host in a, fresh:
             host.wait_for_verdict(SPLIT)
-            self.assertIn("ClusterSplit", host.martlet("doctor", "store", "--json", "--data-dir", host.data, check=False).output)
+            findings = host.martlet("doctor", "store", "--json", "--data-dir", host.data, check=False)
+            self.assertIn("ClusterSplit", findings.output)
         wait_until("it gives the address up", lambda: self.address not in fresh.kubeconfig.read_text())
         write(a, "in-the-split")
         self.assertTrue(has(a, "in-the-split"))
