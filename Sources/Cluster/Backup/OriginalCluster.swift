@@ -41,9 +41,9 @@ public struct OriginalCluster {
 
   /// - Parameter isRunningHere: for a dry run. A restore needs the machine stopped, so its own answer doesn't count.
   public func ask(isRunningHere: Bool) async -> [ServerAnswer] {
-    guard let authority = keys?.files["ca.crt"] else { return [] }
+    guard let bundle = keys?.files["ca.crt"] else { return [] }
     let token: String? = keys?.files["admin.token"]?.split(whereSeparator: \.isWhitespace).first.map(String.init)
-    let probe: HistoryProbe = HistoryProbe { HistoryProbe.Keys(authority: authority, token: token) }
+    let probe: HistoryProbe = HistoryProbe { HistoryProbe.Keys(caBundle: bundle, token: token) }
     let answers: [ServerAnswer] = await probe.askOriginal(servers, virtualIP: virtualServer)
     return answers.filter { !isRunningHere || $0.machine != own?.apiServerURL }
   }

@@ -19,7 +19,7 @@ public struct MachineRemoval {
     state = try MachineState(directory: directory)
   }
 
-  /// Takes a stopped machine out of its cluster without telling the cluster, and deletes nothing.
+  /// Takes a stopped machine out of its cluster without contacting the cluster, and deletes nothing.
   public static func leaveLocally(_ directory: String) throws {
     let (state, files): (MachineState, OwnFiles) = try (
       (try? MachineState(directory: directory)) ?? MachineState(), OwnFiles(in: directory)

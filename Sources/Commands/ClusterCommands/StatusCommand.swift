@@ -55,7 +55,7 @@ struct StatusCommand: AsyncParsableCommand {
   private static func claim(of kubeconfig: Kubeconfig) async -> HistoryClaim? {
     func text(_ bytes: [UInt8]?) -> String { String(decoding: bytes ?? [], as: UTF8.self) }
     let keys: HistoryProbe.Keys = HistoryProbe.Keys(
-      authority: text(kubeconfig.authorityPEM), client: (text(kubeconfig.certificatePEM), text(kubeconfig.keyPEM)),
+      caBundle: text(kubeconfig.authorityPEM), client: (text(kubeconfig.certificatePEM), text(kubeconfig.keyPEM)),
       token: kubeconfig.token)
     return await HistoryProbe { keys }.ask(kubeconfig.servers.prefix(1).map(\.description), quietFor: HistoryClaim())
       .first?.claim

@@ -1,4 +1,4 @@
-/// What `up`, `status` and `doctor` tell the operator about a machine's history. The first command of a text is the one
+/// What `up`, `status` and `doctor` report about a machine's history. The first command of a text is the one
 /// that most operators need.
 public struct HistoryAdvice: Sendable {
   private let directory: String

@@ -12,12 +12,12 @@ import TLSTrust
 public final class HistoryProbe: Sendable {
   /// What proves a server, and what the probe shows to one that refuses anonymous requests.
   public struct Keys: Sendable {
-    public var authority: String
+    public var caBundle: String
     public var client: (certificate: String, key: String)?
     public var token: String?
 
-    public init(authority: String, client: (certificate: String, key: String)? = nil, token: String? = nil) {
-      (self.authority, self.client, self.token) = (authority, client, token)
+    public init(caBundle: String, client: (certificate: String, key: String)? = nil, token: String? = nil) {
+      (self.caBundle, self.client, self.token) = (caBundle, client, token)
     }
   }
 
@@ -45,7 +45,7 @@ public final class HistoryProbe: Sendable {
     let client: String = pki + (isWorker ? "/node-client" : "/admin")
     self.init {
       let pair = NodeFiles.text(client + ".crt").flatMap { text in NodeFiles.text(client + ".key").map { (text, $0) } }
-      return NodeFiles.text(pki + "/ca.crt").map { Keys(authority: $0, client: pair) }
+      return NodeFiles.text(pki + "/ca.crt").map { Keys(caBundle: $0, client: pair) }
     }
   }
 
@@ -69,10 +69,18 @@ public final class HistoryProbe: Sendable {
       if let answer = await task.value { answers.append(answer) }
     }
     if let own, answers.allSatisfy({ $0.claim.map(own.isSame) ?? (own.kind == .original) }) { return answers }
-    let statuses: [Task<Int?, Never>] = answers.map { answer in Task { await get("/readyz", at: answer.url)?.status } }
-    // A server that refuses every credential may well be in use.
-    for index in answers.indices { answers[index].hasQuorum = [200, 401, 403].contains(await statuses[index].value) }
+    let quorums: [Task<Bool, Never>] = answers.map { answer in Task { await hasQuorum(at: answer.url) } }
+    for index in answers.indices { answers[index].hasQuorum = await quorums[index].value }
     return answers
+  }
+
+  /// `/readyz` fails fast, but lags by seconds, so a read from the store confirms it.
+  private func hasQuorum(at url: String) async -> Bool {
+    for path in ["/readyz", "/api/v1/namespaces/kube-public/configmaps/cluster-info"] {
+      // A server that refuses every credential may well be in use.
+      guard let status = await get(path, at: url)?.status, status < 500 else { return false }
+    }
+    return true
   }
 
   /// Asks for the cluster that a restore comes from.
@@ -130,7 +138,7 @@ public final class HistoryProbe: Sendable {
 
   private func connect(_ url: String, signsIn: Bool) -> Connection? {
     // An empty bundle would stand for the system's CAs.
-    guard let keys = keys(), !keys.authority.isEmpty, var tls = try? TLSConfiguration.client(trusting: keys.authority)
+    guard let keys = keys(), !keys.caBundle.isEmpty, var tls = try? TLSConfiguration.client(trusting: keys.caBundle)
     else { return nil }
     if signsIn, let client = keys.client { try? tls.present(certificate: client.certificate, key: client.key) }
     let token: String? = signsIn ? keys.token : nil

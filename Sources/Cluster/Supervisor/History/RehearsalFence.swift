@@ -14,7 +14,8 @@ struct RehearsalFence: Part {
   func start() async throws {
     guard watch.record.isFresh, watch.record.claim.isRehearsal else { return }
     var failure: String?
-    try await processes.wait("the rehearsal's fence", "", cause: { failure }) {
+    func cause() -> String? { failure }
+    try await processes.wait("the rehearsal's fence", "", cause: cause) {
       do {
         try await removeAddresses(by: access.client())
         return true

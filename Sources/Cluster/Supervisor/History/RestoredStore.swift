@@ -20,7 +20,8 @@ struct RestoredStore: Part {
     guard watch.record.isFresh, !shape.members.isEmpty else { return }
     let store: StoreMembership = try StoreMembership(endpoints: shape.members.map(\.clientURL))
     var failure: String?
-    try await processes.wait("the restored store", "", cause: { failure }) {
+    func cause() -> String? { failure }
+    try await processes.wait("the restored store", "", cause: cause) {
       do {
         for (key, isPrefix) in Self.keys { try await store.delete(key, isPrefix: isPrefix) }
         return true

@@ -1,5 +1,6 @@
 """Restores beside the cluster that they come from, machines that return afterwards, and servers that all move."""
 
+import functools
 import shlex
 import signal
 from pathlib import Path
@@ -70,9 +71,8 @@ class ThreeAndAWorker(Case):
         self.cluster.wait_until_whole()
         host = self.cluster.control_plane[0]
         for name in "a", "c", "w":
-            words = ["exec", "-n", NAMESPACE, name, "--", "cat", "/data/file"]
-            read = wait_until(f"pod {name} reads its file", lambda: host.kubectl(*words), tolerate=(Failure,))
-            self.assertEqual(read.output, f"of-{name}\n")
+            read = functools.partial(host.kubectl, "exec", "-n", NAMESPACE, name, "--", "cat", "/data/file")
+            self.assertEqual(wait_until(f"pod {name} reads its file", read, tolerate=(Failure,)).output, f"of-{name}\n")
         self.cluster.wait_for_verdict(HEALTHY)
 
 
