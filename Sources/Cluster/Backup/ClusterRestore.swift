@@ -45,6 +45,7 @@ public struct ClusterRestore {
       try keys?.write(dataDirectory: staging.path)
       var history: HistoryRecord = history
       history.claim.storeCluster = MemberData(machine: staging.path).storeCluster
+      history.wasSpare = isSpare
       try history.save(directory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
       try SecretFiles(directory: staging.path + "/store").sync()
@@ -74,6 +75,18 @@ public struct ClusterRestore {
 
   private var isRunning: StartFailure {
     StartFailure("a cluster is running in \(directory); stop it first: martlet down --data-dir \(directory)")
+  }
+
+  /// Whether no node but a rehearsal's has ever run in the directory.
+  private var isSpare: Bool {
+    if let record = try? HistoryRecord(directory: directory), record.wasSpare,
+      record.claim.isRehearsal || record.isFresh
+    {
+      return true
+    }
+    return !["kubelet", "node/kubelet", "node-1/kubelet", MachineState.fileName].contains {
+      Disk.mayExist("\(directory)/\($0)")
+    }
   }
 
   /// The new text of `machine.json`. It keeps the nodes' names and addresses, and drops the machine's membership in the

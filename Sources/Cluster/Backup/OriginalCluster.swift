@@ -42,7 +42,7 @@ public struct OriginalCluster {
   /// - Parameter isRunningHere: for a dry run. A restore needs the machine stopped, so its own answer doesn't count.
   public func ask(isRunningHere: Bool) async -> [ServerAnswer] {
     guard let bundle = keys?.files["ca.crt"] else { return [] }
-    let token: String? = keys?.files["admin.token"]?.split(whereSeparator: \.isWhitespace).first.map(String.init)
+    let token: String? = keys?.adminToken
     let probe: HistoryProbe = HistoryProbe { HistoryProbe.Keys(caBundle: bundle, token: token) }
     let answers: [ServerAnswer] = await probe.askOriginal(servers, virtualIP: virtualServer)
     return answers.filter { !isRunningHere || $0.machine != own?.apiServerURL }

@@ -49,6 +49,8 @@ public struct ClusterKeys: Sendable, Equatable {
     }
   }
 
+  public var adminToken: String? { files["admin.token"]?.split(whereSeparator: \.isWhitespace).first.map(String.init) }
+
   /// Identifies the keys that a machine can't take from the store, and reveals nothing about them.
   public var digest: String {
     let texts: [String] = ["ca.key", "sa.key", "etcd/ca.key", "front-proxy/ca.key", "admin.token"].map {

@@ -63,8 +63,7 @@ public struct ClusterShape: Sendable {
     nodes = (0..<options.nodeCount).compactMap { index in
       guard let first = state.firstNode else { return nil }
       var folder = index == 0 ? first.folder : "node-\(index + 1)"
-      // The machine's volumes and trash may be the original's.
-      if history.claim.isRehearsal, state.workerOf == nil { folder = "\(OwnFiles.rehearsalPrefix)\(index + 1)" }
+      if history.hidesVolumes, state.workerOf == nil { folder = "\(OwnFiles.rehearsalPrefix)\(index + 1)" }
       let slot = index > 0 || isIsolated ? index : nil
       return Node(
         name: index == 0 ? first.name : "\(first.baseName)-\(index + 1)",

@@ -19,6 +19,8 @@ public struct HistoryRecord: Codable, Equatable, Sendable {
   public var formerServers: [String] = []
   /// Set from a restore until the first start has removed what points from the store to the original's machines.
   public var isFresh: Bool = false
+  /// Whether the restore found a machine without a node. Any volumes on it were put there for that restore.
+  public var wasSpare: Bool = false
   /// Set while the machine stands down.
   public var replacedBy: Replacement?
   /// The machine doesn't stand down for a replacement that began up to this time.
@@ -32,7 +34,7 @@ public struct HistoryRecord: Codable, Equatable, Sendable {
 
   /// The claim is stored on a line of its own, which the API server copies.
   private enum CodingKeys: String, CodingKey {
-    case formerServers, isFresh, replacedBy, reinstated, rejoins, yieldsVirtualIP, splitHeldUntil
+    case formerServers, isFresh, wasSpare, replacedBy, reinstated, rejoins, yieldsVirtualIP, splitHeldUntil
   }
 
   public init() {}
@@ -58,6 +60,9 @@ public struct HistoryRecord: Codable, Equatable, Sendable {
     (claim.id, claim.since, isFresh) = (id, (earlier.map(\.since).max() ?? 0) + 1, true)
     formerServers.merge(servers + answers.filter { $0.claim?.isRehearsal == false }.map(\.machine))
   }
+
+  /// Whether the machine's nodes get folders of their own, because its volumes and trash may be the original's.
+  public var hidesVolumes: Bool { claim.isRehearsal && !wasSpare }
 
   /// Lets a machine that has stood down start again.
   public mutating func reinstate(now: Int64) {

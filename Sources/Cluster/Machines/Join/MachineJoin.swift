@@ -196,7 +196,7 @@ public struct MachineJoin: Sendable {
     let client = try discovery.client(authority: authority, token: token)
     let secret = try await fetchSecret(by: client, token, key)
     try await learnNetwork(&state, by: client)
-    let adminToken: String? = secret.files["admin.token"]?.split(separator: "\n").first.map(String.init)
+    let adminToken: String? = try ClusterKeys(files: secret.files).adminToken
     try await addMember(
       &state, name: name, secret, replacing: isReplaced ? ["store", "pki"] : [],
       administrator: adminToken.map { token in { try discovery.client(authority: authority, token: token) } })
