@@ -40,6 +40,7 @@ public struct MachineRemoval {
   public func leave(stop: () async throws -> Void) async throws {
     let others = ServerFile(directory: directory).servers
     let plan = try LeavePlan(state, knowsOtherAPIServers: !others.isEmpty)
+    try await checkIsNoCopy()
     // Read the credentials now, because leaving deletes them along with the keys.
     let own = state.workerOf == nil ? "kubeconfig" : "\(state.firstNode?.folder ?? "")/node.kubeconfig"
     var credentials = try? Kubeconfig(path: "\(directory)/\(own)")
@@ -51,7 +52,29 @@ public struct MachineRemoval {
       return say("to delete its Node, run on a control-plane machine: martlet remove \(name)")
     }
     // The API server lets a node delete its own Node only with this User-Agent.
-    try await deleteNode(name, by: try APIClient(credentials, userAgent: "martlet-leave"))
+    let api: APIClient = try APIClient(credentials, userAgent: "martlet-leave")
+    let node: Value? = try? await api.get(.nodes, name: name, resourceVersion: "0")
+    let addresses: [Value] = node?["status"]["addresses"].elements ?? []
+    // A machine that was removed while it was off may have a successor of the same name.
+    if let host = addresses.first(where: { $0["type"] == "InternalIP" })?["address"].string, !isOwn(host) {
+      return say("node \(name) stays, since it is at \(host), which is not this machine")
+    }
+    try await deleteNode(name, uid: node.map { NodeView($0).uid }, by: api)
+  }
+
+  private func isOwn(_ host: String) -> Bool {
+    guard let address = IPAddress(host) else { return false }
+    return Machine.addresses().contains(address) || address.isLoopback
+      || state.subnet.flatMap(CIDR.networks)?.contains { $0.contains(address) } == true
+  }
+
+  /// A copy that has never started has no mark yet, and would remove its original's member.
+  private func checkIsNoCopy() async throws {
+    guard let id = state.store?.memberID, let peerURL = state.store?.peerURL,
+      case let member = MemberList.Member(id: id, name: "", peerURL: peerURL, isLearner: false), !isOwn(member.host),
+      let url = member.clientURL, await StoreMembership.lists(at: [url], of: directory).first?.list.own?.id == id
+    else { return }
+    throw CopyMark.set(in: directory, original: member.host)
   }
 
   private func follow(_ plan: LeavePlan, stop: () async throws -> Void) async throws {

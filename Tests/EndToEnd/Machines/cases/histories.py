@@ -217,6 +217,18 @@ class Replacements(ThreeAndAWorker):
         self.assertFalse(has(a, "mistake"))
         self.assertEqual(len(list(a.data.glob("former-cluster-*/store/m1/wal"))), 1)
 
+    def test_a_removed_machine_that_leaves_spares_its_successor(self):
+        first, worker = self.cluster.control_plane[0], self.hosts["w"]
+        worker.machine.lose_power()
+        command(first, "remove", "w")
+        successor = self.cluster.install("successor")
+        successor.flags = ["--node-name=w"]
+        successor.launch(first.join_command()).wait_for_text(NODE_READY)
+        uid = first.api.get("Node", "w")["metadata"]["uid"]
+        worker.machine.power_on()
+        self.assertIn("node w stays", command(worker, "leave"))
+        self.assertEqual(first.api.get("Node", "w")["metadata"]["uid"], uid)
+
 
 class NewAddresses(ThreeAndAWorker):
     def test_all_machines_move_and_lose_nothing(self):
