@@ -109,7 +109,7 @@ public final class MachineSupervisor {
   private func rejoinIfAsked(beside request: JoinRequest?) async throws {
     let record: HistoryRecord = try HistoryPlan(directory: options.directory).record
     guard let server = record.rejoins.flatMap({ Kubeconfig.Server(url: $0) }),
-      request?.certificateKey == nil || record.replacedBy == nil
+      request?.certificateKey == nil || record.replacedBy == nil, Disk.mayExist(options.directory + "/pki/ca.key")
     else { return }
     let join: MachineJoin = try machineJoin(JoinRequest(server: server, isControlPlane: true))
     try await signals.cancelling { try await join.rejoin() }

@@ -59,7 +59,9 @@ public struct MachineJoin: Sendable {
     let hasJoined: Bool = state.hasJoined(directory: directory)
     let record: HistoryRecord = try HistoryPlan(directory: directory).record
     // On a machine that has stood down, a join command does what `martlet rejoin` does.
-    let isReplaced: Bool = record.replacedBy != nil && request.token != nil && request.certificateKey != nil
+    let isReplaced: Bool =
+      record.replacedBy != nil && (hasJoined || state.isJoining == true) && request.token != nil
+      && request.certificateKey != nil
     if hasJoined, state.workerOf == nil, !isReplaced { return }
     if state.workerOf != nil, request.isControlPlane {
       throw StartFailure("this machine is already a worker: run 'martlet leave' before it joins the control plane")

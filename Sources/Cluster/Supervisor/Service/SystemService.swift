@@ -40,7 +40,7 @@ public enum SystemService {
     }
     guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
     if let join, try !MachineState(directory: directory).hasJoined(directory: directory) { try join.checkSecrets() }
-    if join?.certificateKey == nil, let refusal = refusal(in: directory) { throw refusal }
+    if join?.token == nil, let refusal = refusal(in: directory) { throw refusal }
     let former = try? ServiceSettings.load()
     let wasRunning = !["inactive", "failed"].contains(try property("ActiveState"))
     let wasEnabled = try property("UnitFileState") == "enabled"
