@@ -149,17 +149,17 @@ def run_day(day: Day, actions: Actions, command: str) -> dict[str, Any]:
     return {"seed": day.seed, "finding": finding, "seconds": round(seconds, 1), "counts": day.counts}
 
 
-def summarize(results: list[dict[str, Any]], actions: Actions, at_least: int) -> bool:
+def summarize(results: list[dict[str, Any]], actions: Actions, options: argparse.Namespace) -> bool:
     """Prints how often each action was drawn. Returns whether all days passed, and drew each action often enough."""
     counts = sum((collections.Counter(result["counts"]) for result in results), collections.Counter())
-    if len(results) != 1:
+    if options.seed is None:
         for name in [*actions, *sorted(counts.keys() - actions.keys())]:
             print(f"{counts[name]:6}  {name}")
     failed = [result["seed"] for result in results if result["finding"]]
     print(f"{len(results) - len(failed)} of {len(results)} days passed" + (f"; failed: {failed}" if failed else ""))
-    rare = [name for name in actions if counts[name] < at_least]
+    rare = [name for name in actions if counts[name] < options.at_least]
     if rare:
-        print(f"drawn fewer than {at_least} times: {', '.join(rare)}")
+        print(f"drawn fewer than {options.at_least} times: {', '.join(rare)}")
     return not failed and not rare
 
 
@@ -199,4 +199,4 @@ def main(
                 print(json.dumps(results[-1]), file=tally)
     if options.tally:
         results = [json.loads(line) for line in options.tally.read_text().splitlines()]
-    sys.exit(0 if summarize(results, actions, options.at_least) else 1)
+    sys.exit(0 if summarize(results, actions, options) else 1)

@@ -1,0 +1,81 @@
+"""The advice that a member prints, and what the operator does about it. The first row whose words match is followed."""
+
+import dataclasses
+import re
+import shlex
+from collections.abc import Callable
+from typing import Optional
+
+from store_machine import Machine
+from store_model import Cluster
+from store_operator import Operator
+
+
+def let_restart(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    day.stop(cluster, machine)
+    day.start(cluster, machine)
+
+
+def replace(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    day.replace(cluster, machine)
+
+
+def run_command(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    day.stop(cluster, machine)
+    day.must(machine.binary, *shlex.split(words["command"]))
+    day.start(cluster, machine)
+
+
+def salvage(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    day.stop(cluster, machine)
+    day.salvage(cluster, machine)
+    day.start(cluster, machine)
+
+
+def force_the_sound_member(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    sound = next(member for member in cluster.members if member.member_name == words["name"])
+    others = [member for member in cluster.running if member is not sound]
+    day.stop_all(cluster)
+    day.go_on_with(cluster, [sound])
+    day.force(cluster, sound)
+    for member in others:
+        cluster.former.remove(member)
+        day.wait_for_write([sound])
+        if member is machine:
+            cluster.members.append(machine)
+            run_command(day, cluster, machine, words)
+        else:
+            day.replace(cluster, member)
+
+
+def restore_a_backup(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    members = cluster.running
+    day.stop_all(cluster)
+    day.restore(cluster.snapshots[-1], members, members)
+    day.go_on_with(cluster, members)
+    for member in members:
+        day.start(cluster, member)
+
+
+@dataclasses.dataclass(frozen=True)
+class Advice:
+    name: str
+    words: str
+    follow: Callable[[Operator, Cluster, Machine, re.Match[str]], None]
+
+
+REPAIR = r"\S+ (?P<command>util repair --data-dir \S+ --endpoints http[^\n']*)"
+ADVICE = [
+    Advice("start again", r"at its next start the member gets the majority's state", let_restart),
+    Advice("repair", rf"to repair it while a majority runs: {REPAIR}", run_command),
+    Advice("force the sound member", rf"restart the sound member (?P<name>\S+) once with --force-new-cluster.*{REPAIR}",
+           force_the_sound_member),
+    Advice("salvage", r"its own files suffice.*util salvage", salvage),
+    Advice("restore a backup", r"can't repair itself.*; restore a backup", restore_a_backup),
+    Advice("replace the member", r"remove (it|the member).* add it again", replace),
+    Advice("add it as a new member", r"add it as a new member|add it first", replace),
+]
+
+
+def find_advice(text: str) -> Optional[tuple[Advice, re.Match[str]]]:
+    return next(((advice, words) for advice in ADVICE if (words := re.search(advice.words, text))), None)
