@@ -5,11 +5,13 @@ Needs root, for a network namespace of its own. Docs/Internals/Testing/OperatorD
 
 import argparse
 import os
+import re
+import shlex
 import signal
 from collections.abc import Callable
 from typing import Any
 
-from frame import Actions, absolute_path, main
+from frame import Actions, Violation, absolute_path, main
 from store_day import StoreDay
 from store_machine import Machine
 from store_model import Cluster
@@ -104,9 +106,17 @@ def readdress(day: StoreDay, cluster: Cluster) -> None:
     old_url, new_url = member.peer_url, f"http://{address}:2380"
     is_updated_first = day.choose("member update before the move", "member update after the move").split()[2] == "before"
     if is_updated_first:
-        member.is_steady = False
+        member.has_run_since_check = False
         day.update_peer_url(cluster, old_url, new_url)
     day.stop(cluster, member)
+    if len(cluster.members) > 1 and day.chance(0.4):
+        # The data moves to another machine, and the old one may be switched on again.
+        old = day.new_machine()
+        old.address, old.member_name, old.peers = member.address, f"{member.member_name}o", member.peers
+        old.initial_cluster = member.initial_cluster.replace(f"{member.member_name}=", f"{old.member_name}=")
+        old.is_joining = member.is_joining
+        day.put_in_place(day.copy_data(cluster, member), old)
+        cluster.former.append(old)
     member.address, member.initial_cluster = address, member.initial_cluster.replace(old_url, new_url)
     day.start(cluster, member)
     if not is_updated_first:
@@ -148,7 +158,7 @@ def add(day: StoreDay, cluster: Cluster) -> None:
             return
         day.start(cluster, machine)
         if variant == "add a learner":
-            day.etcdctl(cluster, "member", "promote", day.listed(cluster)[machine.peer_url][0], done_if="only promote a learner")
+            day.etcdctl(cluster, "member", "promote", day.listed(cluster)[machine.peer_url][0], done_if="a learner member$")
         day.settle(cluster)
         if day.chance(0.25):
             return
@@ -197,7 +207,7 @@ def former_members_return(day: StoreDay, cluster: Cluster) -> None:
         if day.chance(0.5):
             day.linger(machine)
     for machine in machines:
-        day.wait("no advice", lambda: f"{machine} was left behind: {machine.last_messages()}", lambda: day.advice_of(machine))  # noqa: B023
+        day.wait_for_advice(machine)
     day.settle(cluster)
     for machine in machines:
         cluster.former.remove(machine)
@@ -354,12 +364,59 @@ def split(day: StoreDay, cluster: Cluster) -> None:
     else:
         day.force(side, member)
     day.settle(side)
-    member.is_steady = False
-    for machines in ([member], cluster.steady):
-        day.wait("a split is not reported", f"{machines} report it",
-                 lambda: any(machine.raises("martlet_foreign_history_peers") for machine in machines), interval=0.2)  # noqa: B023
+    day.wait_for_report_of_split([member])
+    day.wait_for_report_of_split(cluster.steady)
     day.settle(side)
     day.replace(cluster, member)
+
+
+@on_a_cluster(0.6, lambda cluster: is_whole(cluster) and cluster.can_spare_one)
+def reinstate(day: StoreDay, cluster: Cluster) -> None:
+    """The operator replaces a cluster that is only switched off, and goes back to it when its members have stood down."""
+    snapshot, member = any_snapshot(day, cluster), any_member(day, cluster)
+    others = [other for other in cluster.members if other is not member]
+    day.stop_all(cluster)
+    side = Cluster("the successor", [member], cluster.sent)
+    if day.choose("undo a restore", "undo a forced start") == "undo a restore":
+        day.restore(snapshot, [member], [member])
+        side.fall_back_on_disks()
+        day.start(side, member)
+    else:
+        side.fall_back_on_disks()
+        day.force(side, member)
+    day.settle(side)
+    for other in others:
+        other.is_sound = False
+        day.start(side, other)
+    for other in others:
+        day.wait_for_advice(other)
+    day.settle(side)
+    day.stop(side, member)
+    for other in others:
+        if not (command := re.search(r"`\S+ (util reinstate [^`]*)`", other.exits[-1].message if other.exits else "")):
+            raise Violation("no advice", f"{other} doesn't say how to go on with its own cluster: {other.last_messages()}")
+        day.stop(side, other)
+        day.must(other.binary, *shlex.split(command[1]))
+    day.boot(cluster, others)
+    day.replace(cluster, member)
+
+
+@on_a_cluster(0.3, lambda cluster: len(cluster.members) > 2)
+def found_again(day: StoreDay, cluster: Cluster) -> None:
+    """The operator gives up all data and begins afresh. A member that is off keeps its data."""
+    if is_whole(cluster) and day.chance(0.6):
+        day.take_out(cluster, any_member(day, cluster))
+    founders = cluster.running
+    day.stop_all(cluster)
+    for founder in founders:
+        day.move_data_away(founder)
+        founder.initial_cluster, founder.is_joining = member_list(cluster.members), False
+    cluster.fall_back_on_disks()
+    day.boot(cluster, founders)
+    # The manual names a limit for a member that returns before the new history has its id.
+    history = [founders[0].binary, "util", "history", "--data-dir", founders[0].data]
+    day.wait("no history", f"{cluster} has an id", lambda: re.search("is in history", day.run(*history).stdout), interval=0.3)
+    cluster.snapshots, cluster.former = [day.save(cluster)], []
 
 
 # Damage
@@ -391,12 +448,14 @@ def damage_another_file(day: StoreDay, cluster: Cluster) -> None:
     files = [*member.data.iterdir(), *member.data.glob("snap/*")]
     if files := sorted(file for file in files if file.is_file() and file.stat().st_size):
         file = day.random.choice(files)
-        day.flip_bit(file, int(day.random.random() * file.stat().st_size))
+        day.flip_bit(member, file, int(day.random.random() * file.stat().st_size))
     day.start(cluster, member)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--older-binary", type=absolute_path, help="the previous release, to go back to")
+    # The longest wait that the manual names is 30 s, for a majority that could repair a member.
+    parser.add_argument("--timeout", type=int, default=60, metavar="SECONDS", help="for each wait (default: 60)")
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ import dataclasses
 import re
 import shlex
 from collections.abc import Callable
+from pathlib import Path
 from typing import Optional
 
 from store_machine import Machine
@@ -57,6 +58,15 @@ def restore_a_backup(day: Operator, cluster: Cluster, machine: Machine, words: r
         day.start(cluster, member)
 
 
+def copy_or_delete(day: Operator, cluster: Cluster, machine: Machine, words: re.Match[str]) -> None:
+    day.stop(cluster, machine)
+    damaged = Path(words["path"])
+    damaged.unlink()
+    if copies := [path for member in cluster.members if (path := member.data / damaged.name).exists()]:
+        day.must("cp", copies[0], damaged)
+    day.start(cluster, machine)
+
+
 @dataclasses.dataclass(frozen=True)
 class Advice:
     name: str
@@ -72,7 +82,10 @@ ADVICE = [
            force_the_sound_member),
     Advice("salvage", r"its own files suffice.*util salvage", salvage),
     Advice("restore a backup", r"can't repair itself.*; restore a backup", restore_a_backup),
-    Advice("replace the member", r"remove (it|the member).* add it again", replace),
+    Advice("join the other cluster", r"has stood down.*aside, remove this member.*add it with", replace),
+    Advice("replace the member", r"[Rr]emove (it|the member).* add it again", replace),
+    Advice("copy or delete a file", r"copy it from another initial member, or delete it if there is none \[(?P<path>.*)\]",
+           copy_or_delete),
     Advice("add it as a new member", r"add it as a new member|add it first", replace),
 ]
 

@@ -95,12 +95,12 @@ class StoreDay(Operator):
         raise Violation("advice doesn't help", f"{machine} of {cluster} still says: {words.string}")
 
     def describe(self, cluster: Cluster, since: float) -> str:
-        silent = [member for member in cluster.running if member.served < since]
+        silent = [member for member in cluster.running if not member.has_served(since)]
         return "; ".join(f"{member} of {cluster} takes no write: {member.last_messages()}" for member in silent)
 
     def look(self, cluster: Cluster, since: float) -> object:
         """Returns true if all running members have served since `since`, or else a member with its advice, or nothing."""
-        silent = [member for member in cluster.running if member.served < since]
+        silent = [member for member in cluster.running if not member.has_served(since)]
         for member in silent:
             if (member.exits or time.monotonic() - since > READ_LOG_AFTER_SECONDS) and (found := self.advice_of(member)):
                 return member, *found
@@ -118,6 +118,15 @@ class StoreDay(Operator):
             raise Violation("unknown advice", f"{machine}: {last}")
         return found
 
+    def wait_for_advice(self, machine: Machine) -> None:
+        self.wait("no advice", lambda: f"{machine} was left behind: {machine.last_messages()}", lambda: self.advice_of(machine))
+
+    def wait_for_report_of_split(self, machines: list[Machine]) -> None:
+        def is_reported() -> bool:
+            return any("has split" in machine.output() and machine.raises("martlet_foreign_history_peers") for machine in machines)
+
+        self.wait("a split is not reported", f"one of {machines} logs it, and raises the alert", is_reported, interval=0.2)
+
     def verify(self, cluster: Cluster, settled: Writes) -> None:
         """Reads every running member. Each has served since the writes of `settled`, so those are in its own log."""
         owed = cluster.acknowledged()
@@ -126,7 +135,8 @@ class StoreDay(Operator):
             cluster.check_keys(member, keys, owed)
         cluster.check_agreement(reads)
         for member in reads:
-            member.holds, member.is_steady, member.exits = settled, True, []
+            member.holds, member.exits = settled, []
+            member.is_sound = member.has_run_since_check = True
             member.peers = {peer.address for peer in cluster.members}
             self.entries.pop(member, None)
 

@@ -19,6 +19,8 @@ from testkit.store import call_gateway, member_flags
 # The package's unit has Restart=on-failure. It waits 2 s, which would only make a day longer.
 RESTART_SECONDS = 1
 WRITE_INTERVAL_SECONDS = 0.05
+# A new member serves a heartbeat before it counts towards the quorum, and no command shows that moment.
+WRITES_OF_A_NEW_MEMBER = 6
 KEY_PATTERN = r"w-\d{6}"
 REQUEST_ERRORS = (OSError, http.client.HTTPException)
 _key_numbers = itertools.count(1)
@@ -61,13 +63,15 @@ class Machine:
         self.holds: Writes = {}
         # The addresses of the cluster's members when this one last served.
         self.peers: set[str] = set()
-        # A steady member has served at the last check, and the operator has not touched it since.
-        self.is_steady = False
+        # A sound member has served at a check, and the operator has since touched neither its data nor its membership.
+        self.is_sound = False
+        self.has_run_since_check = False
         # The exits since the machine was switched on, without the one that the operator caused.
         self.exits: list[Exit] = []
         self.switched_on = 0.0
         # The time at which the last acknowledged write was sent.
         self.served = 0.0
+        self._writes_since_switched_on = 0
         self.process: Optional[subprocess.Popen[bytes]] = None
         self._log_offset = 0
         self._threads: list[threading.Thread] = []
@@ -95,7 +99,7 @@ class Machine:
         flags = member_flags(self.member_name, self.data, f"http://{self.endpoint}", self.peer_url, self.initial_cluster)
         flags += ["--initial-cluster-state=existing"] * self.is_joining + [*self.flags, *extra_flags]
         command = [str(self.binary), "store", *flags]
-        self.exits, self.switched_on = [], time.monotonic()
+        self.exits, self.switched_on, self._writes_since_switched_on = [], time.monotonic(), 0
         self._stopping.clear()
         self._launch(command)
         self._threads = [
@@ -104,7 +108,7 @@ class Machine:
             thread.start()
 
     def switch_off(self, how: int) -> None:
-        self.is_steady = False
+        self.has_run_since_check = False
         if not self.is_on:
             return
         with self._starting:
@@ -112,6 +116,10 @@ class Machine:
         stop_processes(self.process, seconds=30, how=how)
         while self._threads:
             self._threads.pop().join()
+
+    def has_served(self, since: float) -> bool:
+        is_new = self.is_joining and not self.is_sound
+        return self.served > since and (not is_new or self._writes_since_switched_on >= WRITES_OF_A_NEW_MEMBER)
 
     def output(self) -> str:
         """Returns what the member has printed since its last start."""
@@ -173,3 +181,4 @@ class Machine:
                 continue
             write.revision = int(response["header"]["revision"])
             self.served = write.sent
+            self._writes_since_switched_on += 1

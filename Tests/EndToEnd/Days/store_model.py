@@ -53,7 +53,7 @@ class Cluster:
 
     @property
     def steady(self) -> list[Machine]:
-        return [member for member in self.members if member.is_steady]
+        return [member for member in self.members if member.is_sound and member.has_run_since_check]
 
     @property
     def can_spare_one(self) -> bool:
@@ -74,18 +74,17 @@ class Cluster:
         holders = collections.Counter(key for member in self.members for key in member.holds)
         self.owed = {
             key: write for member in self.members for key, write in member.holds.items() if self.is_majority(holders[key])}
-        for member in self.members:
-            member.is_steady = False
+        for member in self.members + self.former:
+            member.is_sound = False
 
     def check_is_undisturbed(self, pause_seconds: float) -> None:
-        """While the untouched members are a majority, none of them exits, and they acknowledge writes."""
-        if not self.is_majority(len(self.steady)):
-            return
-        for member in self.steady:
-            if member.exits:
-                raise Violation("a bystander stopped", f"nobody touched {member} of {self}: {member.exits[0]}")
-        if time.monotonic() - max(member.served for member in self.steady) > pause_seconds:
-            raise Violation("a bystander stopped", f"{self.steady} of {self} took no write for {pause_seconds} s")
+        """No sound member exits. While those that run undisturbed are a majority, they acknowledge writes."""
+        for member in self.running:
+            if member.is_sound and member.exits:
+                raise Violation("a bystander stops", f"nobody touched the data of {member} of {self}: {member.exits[0]}")
+        steady = self.steady
+        if self.is_majority(len(steady)) and time.monotonic() - max(member.served for member in steady) > pause_seconds:
+            raise Violation("a bystander stops", f"{steady} of {self} took no write for {pause_seconds} s")
 
     def check_keys(self, reader: object, keys: dict[str, int], owed: Writes) -> None:
         if lost := [write for key, write in owed.items() if keys.get(key) != write.revision]:

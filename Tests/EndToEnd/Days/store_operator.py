@@ -15,8 +15,6 @@ from store_model import Backup, Cluster
 from testkit.paths import PEERS
 from testkit.polling import Failure, wait_until
 
-# The longest wait that the manual names is 30 s, for a majority that could repair a member.
-TIMEOUT_SECONDS = 60
 # An untouched cluster may pause for this long, which allows for elections on a loaded machine.
 PAUSE_SECONDS = 20
 FORCE = "--force-new-cluster"
@@ -50,7 +48,7 @@ class Operator(Day):
     def shuffled(self, machines: list[Machine]) -> list[Machine]:
         return self.random.sample(machines, len(machines))
 
-    def wait(self, check: str, what: Any, condition: Callable[[], Any], seconds: float = TIMEOUT_SECONDS, **options: Any) -> Any:
+    def wait(self, check: str, what: Any, condition: Callable[[], Any], seconds: float = 0, **options: Any) -> Any:
         """Waits as `wait_until` does, and meanwhile watches the clusters that should be serving."""
 
         def watch() -> Any:
@@ -59,7 +57,7 @@ class Operator(Day):
             return condition()
 
         try:
-            return wait_until(what, watch, seconds, **{"interval": 0.03, **options})
+            return wait_until(what, watch, seconds or self.options.timeout, **{"interval": 0.03, **options})
         except Failure as failure:
             raise Violation(check, str(failure)) from None
 
@@ -76,7 +74,7 @@ class Operator(Day):
         words = [str(word) for word in command]
         try:
             done = subprocess.run(
-                words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_SECONDS, check=False)
+                words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=self.options.timeout, check=False)
         except subprocess.TimeoutExpired:
             raise Violation("a command hangs", " ".join(words)) from None
         with (self.folder / "commands.log").open("a") as log:
@@ -90,12 +88,12 @@ class Operator(Day):
         return done.stdout
 
     def etcdctl(self, cluster: Cluster, *words: Any, done_if: Optional[str] = None) -> str:
-        """Repeats a command until it succeeds or prints `done_if`, as the manual says for changes of members."""
+        """Repeats a command until it succeeds or its output matches `done_if`, as the manual says for changes of members."""
 
         def attempt() -> list[str]:
             asked = max(cluster.steady or cluster.running, key=lambda member: member.served)
             done = self.run(PEERS / "etcdctl", "--endpoints", asked.endpoint, *words)
-            if done.returncode != 0 and not (done_if and done_if in done.stdout):
+            if done.returncode != 0 and not (done_if and re.search(done_if, done.stdout)):
                 raise ChildProcessError(done.stdout[-500:])
             return [done.stdout]
 
@@ -146,7 +144,7 @@ class Operator(Day):
         if machine.data.exists():
             self.note(f"   move {machine}'s data away")
             machine.data.rename(self.new_path(f"{machine}.old"))
-        machine.holds = {}
+        machine.holds, machine.is_sound = {}, False
 
     def copy_data(self, cluster: Cluster, machine: Machine) -> Backup:
         path = self.new_path(f"{machine}.copy")
@@ -209,16 +207,24 @@ class Operator(Day):
     def announce(self, cluster: Cluster, machine: Machine, *flags: str) -> None:
         """Runs `member add`, and gives the machine the settings that it prints."""
         self.note(f"   member add {machine} {' '.join(flags)}")
-        command = ["member", "add", machine.member_name, "--peer-urls", machine.peer_url, *flags]
-        while not (settings := re.search(r'ETCD_INITIAL_CLUSTER="(.*)"', self.etcdctl(cluster, *command, done_if="already exists"))):
-            self.strike_off(cluster, machine)
+
+        def attempt() -> Optional[re.Match[str]]:
+            printed = self.etcdctl(
+                cluster, "member", "add", machine.member_name, "--peer-urls", machine.peer_url, *flags,
+                done_if="already exists|not enough started members|too many learner")
+            if not (settings := re.search(r'ETCD_INITIAL_CLUSTER="(.*)"', printed)):
+                # An earlier attempt may have taken effect.
+                self.strike_off(cluster, machine)
+            return settings
+
+        settings = self.wait("a command fails", f"{cluster} adds {machine}", attempt)
         machine.initial_cluster, machine.is_joining = settings[1], True
         if machine not in cluster.members:
             cluster.members.append(machine)
 
     def strike_off(self, cluster: Cluster, machine: Machine) -> None:
         """Runs `member remove`, if the cluster lists the machine's address."""
-        machine.is_steady = False
+        machine.is_sound = False
         if entry := self.listed(cluster).get(machine.peer_url):
             self.note(f"   member remove {machine}")
             self.etcdctl(cluster, "member", "remove", entry[0], done_if="member not found")
@@ -242,10 +248,11 @@ class Operator(Day):
         self.entries[machine] = entries
         for segment in (machine.data / "wal").iterdir():
             if segment.is_file() and (offset := segment.read_bytes().find(key.encode())) >= 0:
-                self.flip_bit(segment, offset)
+                self.flip_bit(machine, segment, offset)
         return True
 
-    def flip_bit(self, file: Path, offset: int) -> None:
+    def flip_bit(self, machine: Machine, file: Path, offset: int) -> None:
+        machine.is_sound = False
         self.note(f"   flip a bit at {offset} of {file.relative_to(self.folder)}")
         with file.open("r+b") as opened:
             opened.seek(offset)
