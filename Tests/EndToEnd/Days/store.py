@@ -104,8 +104,8 @@ def rename(day: StoreDay, cluster: Cluster) -> None:
 def readdress(day: StoreDay, cluster: Cluster) -> None:
     member, address = any_member(day, cluster), day.new_address()
     old_url, new_url = member.peer_url, f"http://{address}:2380"
-    is_updated_first = day.choose("member update before the move", "member update after the move").split()[2] == "before"
-    if is_updated_first:
+    variant = day.choose("member update before the move", "member update after the move", "member update much later")
+    if variant == "member update before the move":
         member.has_run_since_check = False
         day.update_peer_url(cluster, old_url, new_url)
     day.stop(cluster, member)
@@ -119,8 +119,10 @@ def readdress(day: StoreDay, cluster: Cluster) -> None:
         cluster.former.append(old)
     member.address, member.initial_cluster = address, member.initial_cluster.replace(old_url, new_url)
     day.start(cluster, member)
-    if not is_updated_first:
+    if variant != "member update before the move":
         day.linger(member)
+        if variant == "member update much later":
+            day.wait("no advice", member.last_messages, lambda: member.served > member.switched_on or "member update" in member.output())
         day.update_peer_url(cluster, old_url, new_url)
 
 
@@ -129,12 +131,7 @@ def go_back_and_forward(day: StoreDay) -> None:
     cluster = day.production
     members = day.shuffled(cluster.running)[:day.random.choice([1, 2, 5])]
     for binary in (day.options.older_binary, day.options.binary):
-        for member in members:
-            day.stop(cluster, member, signal.SIGTERM)
-            day.note(f"   {member} gets {binary}")
-            member.binary = binary
-            day.start(cluster, member)
-            day.settle(cluster)
+        day.roll(cluster, members, binary)
         if binary == day.options.older_binary:
             day.random.choice([meanwhile, back_up, *[replace] * cluster.can_spare_one])(day, cluster)
             day.settle(cluster)
@@ -324,6 +321,22 @@ def restore(day: StoreDay, cluster: Cluster) -> None:
     day.boot(cluster, restored, may_leave_one=restored is founders)
 
 
+@ACTIONS.add(1.5, lambda day: day.archive)
+def restore_from_the_archive(day: StoreDay) -> None:
+    cluster = day.production
+    owed = cluster.acknowledged()
+    if not (history := day.check_archive(owed)):
+        return
+    day.stop_all(cluster)
+    source = ["--dir", str(day.archive), "--history", history, "--to-latest"]
+    for member in cluster.members:
+        printed = day.restore_member(member, cluster.members, owed, *source)
+        if advice := re.search(r"Restore the other members with .*?(--history .*)\.", printed):
+            source = ["--dir", str(day.archive), *shlex.split(advice[1])]
+    day.go_on_with(cluster, cluster.members)
+    day.boot(cluster, cluster.members, may_leave_one=True)
+
+
 @ACTIONS.add(0.8)
 def rehearse(day: StoreDay) -> None:
     snapshot = any_snapshot(day, day.production)
@@ -456,6 +469,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--older-binary", type=absolute_path, help="the previous release, to go back to")
     # The longest wait that the manual names is 30 s, for a majority that could repair a member.
     parser.add_argument("--timeout", type=int, default=60, metavar="SECONDS", help="for each wait (default: 60)")
+    # The manual promises the alert after three minutes without progress.
+    parser.add_argument(
+        "--alert-timeout", type=int, default=200, metavar="SECONDS", help="for the archive's alert (default: 200)")
 
 
 if __name__ == "__main__":

@@ -2,8 +2,10 @@
 
 import functools
 import re
+import shutil
 import signal
 import time
+from pathlib import Path
 from typing import Optional
 
 from frame import Violation
@@ -17,9 +19,8 @@ FAST = ["--heartbeat-interval=40", "--election-timeout=400", "--torn-write-timeo
 READ_LOG_AFTER_SECONDS = 3
 # Advice that has been followed this often in a row leads in a circle.
 MOST_ADVICE = 6
-# The manual promises that a change is archived within 5 s, and an alert after three minutes without progress.
+# The manual promises that a change is archived within this time.
 ARCHIVE_SECONDS = 5
-ARCHIVE_ALERT_SECONDS = 200
 
 
 class StoreDay(Operator):
@@ -36,22 +37,26 @@ class StoreDay(Operator):
         shape = self.choose("one member", *["three founders", "grown to three"] * 2)
         founders = [self.new_machine() for _ in range(3 if shape == "three founders" else 1)]
         self.clusters.append(cluster := Cluster("production", founders))
+        is_upgraded = self.chance(0.2) and self.options.older_binary
         for founder in founders:
             founder.initial_cluster = member_list(founders)
+            founder.binary = self.options.older_binary if is_upgraded else self.options.binary
         self.boot(cluster, founders, may_leave_one=True)
         while shape == "grown to three" and len(cluster.members) < 3:
             self.grow(cluster)
         self.save(cluster)
+        if is_upgraded:
+            self.roll(cluster, founders, self.options.binary)
 
     def check(self) -> None:
         for cluster in self.clusters:
             self.settle(cluster)
-        if self.archive and self.chance(0.4):
-            self.check_archive(time.monotonic() - ARCHIVE_SECONDS)
+        if self.archive and self.chance(0.4) and (owed := self.production.acknowledged(time.monotonic() - ARCHIVE_SECONDS)):
+            self.check_archive(owed)
 
     def end(self) -> None:
         if self.archive:
-            self.check_archive(time.monotonic())
+            self.check_archive(self.production.acknowledged())
         for cluster in self.clusters:
             self.correct_peer_url(cluster)
             for member in cluster.absent:
@@ -66,19 +71,27 @@ class StoreDay(Operator):
         order, is_slow = self.shuffled(machines), self.chance(0.6)
         if may_leave_one and self.chance(0.35) and cluster.is_majority(len(cluster.running) + len(order) - 1):
             self.note(f"   {order.pop()} stays off")
-        for machine in order:
+        for count, machine in enumerate(order, start=1):
             self.start(cluster, machine)
-            if is_slow and cluster.is_majority(len(cluster.running)) and not self.entries:
+            if is_slow and cluster.is_majority(count + len(cluster.steady)) and not self.entries:
                 self.settle(cluster)
             elif is_slow:
                 self.linger(machine, 0.8)
         self.settle(cluster)
 
-    def grow(self, cluster: Cluster, machine: Optional[Machine] = None) -> None:
-        machine = machine or self.new_machine()
-        self.announce(cluster, machine)
+    def grow(self, cluster: Cluster) -> None:
+        self.announce(cluster, machine := self.new_machine())
         self.start(cluster, machine)
         self.settle(cluster)
+
+    def roll(self, cluster: Cluster, members: list[Machine], binary: Path) -> None:
+        for member in members:
+            self.note(f"   {member} gets {binary}")
+            member.binary = binary
+            if member.is_on:
+                self.stop(cluster, member, signal.SIGTERM)
+                self.start(cluster, member)
+                self.settle(cluster)
 
     def settle(self, cluster: Cluster) -> None:
         """Follows advice until every running member takes writes, and then checks what the members have."""
@@ -144,34 +157,34 @@ class StoreDay(Operator):
         return self.wait(
             "no service", lambda: f"{machine} answers a read: {machine.last_messages()}", machine.read, tolerate=REQUEST_ERRORS)
 
-    def check_archive(self, before: float) -> None:
-        """A history in the archive has production's writes up to that time, or a member raises an alert."""
-        cluster, owed = self.production, self.production.acknowledged(before)
+    def check_archive(self, owed: Writes) -> Optional[str]:
+        """Returns the archive's history that has these writes of production, or None if a member raises an alert."""
+        running = self.production.running
 
-        def is_archived_or_reported() -> bool:
+        def outcome() -> object:
             histories = sorted(self.archive.glob("archive/*/"), key=lambda path: -path.stat().st_mtime)
-            return any(self.is_archived(path.name, owed) for path in histories) or any(
-                member.raises("martlet_archive_(?:failing|overdue)") for member in cluster.running)
+            history = next((path.name for path in histories if self.is_archived(path.name, owed)), None)
+            return history or any(member.raises("martlet_archive_(?:failing|overdue)") for member in running)
 
-        if owed:
-            what = f"the archive has {len(owed)} writes of {cluster.running}, or an alert is raised"
-            self.wait("the archive is silent", what, is_archived_or_reported, ARCHIVE_ALERT_SECONDS, interval=1)
+        what = f"the archive has {len(owed)} writes of {running}, or an alert is raised"
+        history = self.wait("the archive is silent", what, outcome, self.options.alert_timeout, interval=0.5)
+        if history is True:
+            self.note("   the archive raises an alert")
+            self.count("the archive raises an alert")
+            return None
+        return history
 
     def is_archived(self, history: str, owed: Writes) -> bool:
-        restore = [self.options.binary, "util", "snapshot", "restore", "--dir", self.archive, "--history", history, "--to-latest"]
-        reached = re.search(r"revision (\d+)", self.run(*restore, "--dry-run").stdout)
-        if not reached or int(reached[1]) < max(write.revision for write in owed.values()):
+        source = ["--dir", str(self.archive), "--history", history, "--to-latest"]
+        dry_run = self.run(self.options.binary, "util", "snapshot", "restore", *source, "--dry-run")
+        reached = re.search(r"revision (\d+)", dry_run.stdout)
+        if dry_run.returncode != 0 or int(reached[1]) < max(write.revision for write in owed.values()):
             return False
-        trial = Machine("trial", "127.0.2.1", self.folder, self.options.binary, FAST)
-        trial.initial_cluster, trial.data = member_list([trial]), self.new_path("trial")
-        self.machines.append(trial)
-        self.must(*restore, "--name", trial.name, "--data-dir", trial.data, "--initial-cluster", trial.initial_cluster,
-                  "--initial-advertise-peer-urls", trial.peer_url)
-        own: Writes = {}
-        trial.switch_on(lambda write: own.update({write.key: write}))
-        _, keys = self.read(trial)
-        trial.switch_off(signal.SIGKILL)
-        if any(keys.get(key) != write.revision for key, write in owed.items()):
-            return False
+        self.machines.append(machine := Machine("trial", "127.0.2.1", self.folder, self.options.binary, FAST))
+        shutil.rmtree(machine.data, ignore_errors=True)
+        self.restore_member(machine, [machine], owed, *source)
+        self.start(trial := Cluster("a trial", [machine], self.production.sent), machine)
+        _, keys = self.read(machine)
+        self.stop(trial, machine, signal.SIGKILL)
         # A test cluster's history also has the writes from before its copy, but then it has foreign keys too.
-        return keys.keys() - own.keys() <= self.production.sent
+        return all(keys.get(key) == write.revision for key, write in owed.items()) and keys.keys() <= trial.sent

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Optional
 
 from frame import Day, Violation
-from store_machine import KEY_PATTERN, Machine
+from store_machine import KEY_PATTERN, Machine, Writes
 from store_model import Backup, Cluster
 from testkit.paths import PEERS
 from testkit.polling import Failure, wait_until
@@ -173,13 +173,16 @@ class Operator(Day):
         if snapshot.restores > 1 and not flags:
             flags = (f"--bump-revision={snapshot.restores * 10**9}",)
         for machine in machines:
-            self.move_data_away(machine)
-            self.note(f"   restore {snapshot.path.name} on {machine}, for {founders} {' '.join(flags)}")
-            machine.initial_cluster, machine.is_joining, machine.holds = member_list(founders), False, snapshot.holds
-            self.must(
-                machine.binary, "util", "snapshot", "restore", snapshot.path, "--name", machine.member_name,
-                "--data-dir", machine.data, "--initial-cluster", machine.initial_cluster,
-                "--initial-advertise-peer-urls", machine.peer_url, *flags)
+            self.restore_member(machine, founders, snapshot.holds, str(snapshot.path), *flags)
+
+    def restore_member(self, machine: Machine, founders: list[Machine], holds: Writes, *source: str) -> str:
+        self.move_data_away(machine)
+        self.note(f"   restore {machine} for {founders}: {' '.join(source).replace(f'{self.folder}/', '')}")
+        machine.initial_cluster, machine.is_joining, machine.holds = member_list(founders), False, holds
+        return self.must(
+            machine.binary, "util", "snapshot", "restore", *source, "--name", machine.member_name,
+            "--data-dir", machine.data, "--initial-cluster", machine.initial_cluster,
+            "--initial-advertise-peer-urls", machine.peer_url)
 
     def go_on_with(self, cluster: Cluster, members: list[Machine]) -> None:
         """Records that a restore or a forced start leaves the cluster with these members, and with what they hold."""
