@@ -52,9 +52,9 @@ def any_member(day: StoreDay, cluster: Cluster) -> Machine:
 
 
 def meanwhile(day: StoreDay, cluster: Cluster) -> None:
-    """Lets up to three restarts happen between two steps of a procedure."""
-    for _ in range(day.random.choice([0, 0, 1, 3])):
-        restart(day, cluster)
+    """Lets up to three restarts or changes of the leader happen between two steps of a procedure."""
+    for _ in range(day.random.choice([0, 1, 2, 3])):
+        day.random.choice([restart, move_leader])(day, cluster)
     day.settle(cluster)
 
 
@@ -67,6 +67,14 @@ def restart(day: StoreDay, cluster: Cluster) -> None:
     day.take_out(cluster, member)
     day.start(cluster, member)
     day.settle(cluster)
+
+
+@on_a_cluster(0.3)
+def move_leader(day: StoreDay, cluster: Cluster) -> None:
+    followers = [member for member in day.shuffled(cluster.running) if not member.raises("etcd_server_is_leader")]
+    if followers and (entry := day.listed(cluster).get(followers[0].peer_url)):
+        day.note(f"   move-leader to {followers[0]}")
+        day.etcdctl(cluster, "move-leader", entry[0], asked=cluster.running)
 
 
 @on_a_cluster(0.6)
@@ -124,6 +132,25 @@ def readdress(day: StoreDay, cluster: Cluster) -> None:
         if variant == "member update much later":
             day.wait("no advice", member.last_messages, lambda: member.served > member.switched_on or "member update" in member.output())
         day.update_peer_url(cluster, old_url, new_url)
+
+
+@on_a_cluster(0.5, lambda cluster: is_whole(cluster) and len(cluster.members) > 1)
+def readdress_all(day: StoreDay, cluster: Cluster) -> None:
+    listed, old_urls = day.listed(cluster), {member: member.peer_url for member in cluster.members}
+    day.stop_all(cluster)
+    for member in cluster.members:
+        member.address = day.new_address()
+        member.initial_cluster = member.initial_cluster.replace(old_urls[member], member.peer_url)
+    for member in day.shuffled(cluster.members):
+        hints = [f"{listed[url][0]}={other.peer_url}" for other, url in old_urls.items() if other is not member]
+        day.start(cluster, member, f"--peer-hints={','.join(hints)}")
+    day.settle(cluster)
+    for member, url in old_urls.items():
+        day.update_peer_url(cluster, url, member.peer_url)
+    for member in day.shuffled(cluster.members):
+        day.take_out(cluster, member)
+        day.start(cluster, member)
+        day.settle(cluster)
 
 
 @ACTIONS.add(0.8, lambda day: day.options.older_binary)
@@ -251,16 +278,16 @@ def clone(day: StoreDay) -> None:
     else:
         day.start(test, machine)
     day.settle(test)
-    test.stale_url = next(iter(day.listed(test)))
-    if day.chance(0.7):
+    stale_url, is_updated = next(iter(day.listed(test))), day.chance(0.7)
+    if is_updated:
         day.correct_peer_url(test)
     if day.chance(0.4):
         day.announce(test, second := day.new_machine())
         day.start(test, second)
-        if test.stale_url:
+        if not is_updated:
             # The settings that `member add` has printed lead the new member to production.
             day.linger(second)
-            day.correct_peer_url(test)
+            day.update_peer_url(test, stale_url, machine.peer_url)
             day.replace(test, second)
         day.settle(test)
     meanwhile(day, test)
@@ -285,8 +312,8 @@ def put_one_copy_back(day: StoreDay, cluster: Cluster) -> None:
 
 @on_a_cluster(1, lambda cluster: is_whole(cluster) and len(cluster.members) > 1)
 def put_all_copies_back(day: StoreDay, cluster: Cluster) -> None:
-    copies = []
-    for member in day.shuffled(cluster.members):
+    copies, order = [], day.shuffled(cluster.members)
+    for member in order:
         copies.append(day.copy_data(cluster, member))
         meanwhile(day, cluster)
     day.stop_all(cluster)
@@ -295,7 +322,7 @@ def put_all_copies_back(day: StoreDay, cluster: Cluster) -> None:
     for copy in copies:
         day.put_in_place(copy, copy.source)
     cluster.fall_back_on_disks()
-    day.boot(cluster, cluster.members, may_leave_one=True)
+    day.boot(cluster, order, may_leave_one=True)
 
 
 # Restores and forced starts
@@ -307,6 +334,7 @@ def any_snapshot(day: StoreDay, cluster: Cluster) -> Any:
 
 @on_a_cluster(1.3)
 def restore(day: StoreDay, cluster: Cluster) -> None:
+    day.wait_for_history(cluster)
     snapshot, founders = any_snapshot(day, cluster), day.shuffled(cluster.members)
     variant = day.choose("restore all", "restore all", "restore all but one", "restore as a cluster of one")
     if variant == "restore as a cluster of one":
@@ -357,6 +385,7 @@ def restore_one_member(day: StoreDay, cluster: Cluster) -> None:
 @on_a_cluster(0.8, lambda cluster: len(cluster.members) > 1)
 def force_new_cluster(day: StoreDay, cluster: Cluster) -> None:
     survivor = any_member(day, cluster)
+    day.wait_for_history(cluster)
     day.stop_all(cluster)
     day.go_on_with(cluster, [survivor])
     day.force(cluster, survivor)
@@ -426,9 +455,7 @@ def found_again(day: StoreDay, cluster: Cluster) -> None:
         founder.initial_cluster, founder.is_joining = member_list(cluster.members), False
     cluster.fall_back_on_disks()
     day.boot(cluster, founders)
-    # The manual names a limit for a member that returns before the new history has its id.
-    history = [founders[0].binary, "util", "history", "--data-dir", founders[0].data]
-    day.wait("no history", f"{cluster} has an id", lambda: re.search("is in history", day.run(*history).stdout), interval=0.3)
+    day.wait_for_history(cluster)
     cluster.snapshots, cluster.former = [day.save(cluster)], []
 
 

@@ -67,8 +67,8 @@ class StoreDay(Operator):
                 raise Violation("the member list is wrong", f"{cluster} has {cluster.members}, but lists {listed}")
 
     def boot(self, cluster: Cluster, machines: list[Machine], may_leave_one: bool = False) -> None:
-        """Starts machines in any order, together or one by one. The last may stay off, if a majority runs."""
-        order, is_slow = self.shuffled(machines), self.chance(0.6)
+        """Starts machines in this or any order, together or one by one. The last may stay off, if a majority runs."""
+        order, is_slow = self.shuffled(machines) if self.chance(0.6) else list(machines), self.chance(0.6)
         if may_leave_one and self.chance(0.35) and cluster.is_majority(len(cluster.running) + len(order) - 1):
             self.note(f"   {order.pop()} stays off")
         for count, machine in enumerate(order, start=1):
@@ -130,6 +130,12 @@ class StoreDay(Operator):
         if not found and (last.status == 0 or len(machine.exits) > 3):
             raise Violation("unknown advice", f"{machine}: {last}")
         return found
+
+    def wait_for_history(self, cluster: Cluster) -> None:
+        """The manual names a limit for a cluster whose history has no id yet, which lasts for some seconds."""
+        for member in cluster.running:
+            look = functools.partial(self.run, member.binary, "util", "history", "--data-dir", member.data)
+            self.wait("no history", f"{member} has an id", lambda look=look: "without an id" not in look().stdout, interval=0.3)
 
     def wait_for_advice(self, machine: Machine) -> None:
         self.wait("no advice", lambda: f"{machine} was left behind: {machine.last_messages()}", lambda: self.advice_of(machine))

@@ -35,8 +35,6 @@ class Cluster:
         self.owed: Writes = {}
         # No other key may be in the cluster.
         self.sent = set(sent or ())
-        # A clone's member list has its original's peer URL, until the operator runs `member update`.
-        self.stale_url: Optional[str] = None
         self.snapshots: list[Backup] = []
         self.copies: list[Backup] = []
 

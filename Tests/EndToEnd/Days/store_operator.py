@@ -5,7 +5,7 @@ import re
 import signal
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Optional
 
@@ -87,12 +87,12 @@ class Operator(Day):
             raise Violation("a command fails", f"{' '.join(done.args)}: {done.stdout}")
         return done.stdout
 
-    def etcdctl(self, cluster: Cluster, *words: Any, done_if: Optional[str] = None) -> str:
+    def etcdctl(self, cluster: Cluster, *words: Any, done_if: str = "", asked: Sequence[Machine] = ()) -> str:
         """Repeats a command until it succeeds or its output matches `done_if`, as the manual says for changes of members."""
 
         def attempt() -> list[str]:
-            asked = max(cluster.steady or cluster.running, key=lambda member: member.served)
-            done = self.run(PEERS / "etcdctl", "--endpoints", asked.endpoint, *words)
+            members = asked or [max(cluster.steady or cluster.running, key=lambda member: member.served)]
+            done = self.run(PEERS / "etcdctl", "--endpoints", ",".join(member.endpoint for member in members), *words)
             if done.returncode != 0 and not (done_if and re.search(done_if, done.stdout)):
                 raise ChildProcessError(done.stdout[-500:])
             return [done.stdout]
@@ -203,9 +203,9 @@ class Operator(Day):
         self.etcdctl(cluster, "member", "update", self.listed(cluster)[old_url][0], "--peer-urls", new_url)
 
     def correct_peer_url(self, cluster: Cluster) -> None:
-        if cluster.stale_url:
-            self.update_peer_url(cluster, cluster.stale_url, cluster.members[0].peer_url)
-            cluster.stale_url = None
+        """A lone member may be listed under an old URL: it is a clone, or a salvage has undone its `member update`."""
+        if len(cluster.members) == 1 and (url := cluster.members[0].peer_url) not in (listed := self.listed(cluster)):
+            self.update_peer_url(cluster, next(iter(listed)), url)
 
     def announce(self, cluster: Cluster, machine: Machine, *flags: str) -> None:
         """Runs `member add`, and gives the machine the settings that it prints."""
