@@ -430,13 +430,12 @@ def reinstate(day: StoreDay, cluster: Cluster) -> None:
     for other in others:
         other.is_sound = False
         day.start(side, other)
-    for other in others:
-        day.wait_for_advice(other)
+    messages = {other: day.wait_for_advice(other) for other in others}
     day.settle(side)
     day.stop(side, member)
-    for other in others:
-        if not (command := re.search(r"`\S+ (util reinstate [^`]*)`", other.exits[-1].message if other.exits else "")):
-            raise Violation("no advice", f"{other} doesn't say how to go on with its own cluster: {other.last_messages()}")
+    for other, message in messages.items():
+        if not (command := re.search(r"[`']\S+ (util reinstate [^`']*)", message)):
+            raise Violation("no advice", f"{other} doesn't say how to go on with its own cluster: {message}")
         day.stop(side, other)
         day.must(other.binary, *shlex.split(command[1]))
     day.boot(cluster, others)

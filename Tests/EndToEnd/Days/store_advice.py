@@ -80,7 +80,7 @@ ADVICE = [
     Advice("repair", rf"to repair it while a majority runs: {REPAIR}", run_command),
     Advice("force the sound member", rf"restart the sound member (?P<name>\S+) once with --force-new-cluster.*{REPAIR}",
            force_the_sound_member),
-    Advice("salvage", r"its own files suffice.*util salvage", salvage),
+    Advice("salvage", r"(its own files suffice|or go on from entry).*util salvage", salvage),
     Advice("restore a backup", r"can't repair itself.*; restore a backup", restore_a_backup),
     Advice("join the other cluster", r"has stood down.*aside, remove this member.*add it with", replace),
     Advice("replace the member", r"[Rr]emove (it|the member).* add it again", replace),

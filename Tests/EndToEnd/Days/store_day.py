@@ -137,8 +137,11 @@ class StoreDay(Operator):
             look = functools.partial(self.run, member.binary, "util", "history", "--data-dir", member.data)
             self.wait("no history", f"{member} has an id", lambda look=look: "without an id" not in look().stdout, interval=0.3)
 
-    def wait_for_advice(self, machine: Machine) -> None:
-        self.wait("no advice", lambda: f"{machine} was left behind: {machine.last_messages()}", lambda: self.advice_of(machine))
+    def wait_for_advice(self, machine: Machine) -> str:
+        """Returns the messages in which a member that was left behind gives advice."""
+        _, words = self.wait(
+            "no advice", lambda: f"{machine} was left behind: {machine.last_messages()}", lambda: self.advice_of(machine))
+        return words.string
 
     def wait_for_report_of_split(self, machines: list[Machine]) -> None:
         def is_reported() -> bool:
