@@ -160,7 +160,10 @@ def go_back_and_forward(day: StoreDay) -> None:
     for binary in (day.options.older_binary, day.options.binary):
         day.roll(cluster, members, binary)
         if binary == day.options.older_binary:
-            day.random.choice([meanwhile, back_up, *[replace] * cluster.can_spare_one])(day, cluster)
+            # The previous release can't be expected to catch mistakes, so the operator makes none.
+            day.random.choice([meanwhile, back_up])(day, cluster)
+            if cluster.can_spare_one and day.chance(0.4):
+                day.replace(cluster, day.random.choice(cluster.running))
             day.settle(cluster)
 
 
