@@ -1,7 +1,7 @@
 """The frame of the operator's days: the seeded draw of actions, the diary, the report and the command line.
 
-A judge subclasses `Day`, registers its actions in an `Actions`, and calls `main`. Docs/Internals/Testing/OperatorDays.md
-describes the judges.
+A judge subclasses `Day`, registers its actions in an `Actions`, and calls `main`.
+Docs/Internals/Testing/OperatorDays.md describes the judges.
 """
 
 import argparse

@@ -130,7 +130,8 @@ def readdress(day: StoreDay, cluster: Cluster) -> None:
     if variant != "member update before the move":
         day.linger(member)
         if variant == "member update much later":
-            day.wait("no advice", member.last_messages, lambda: member.served > member.switched_on or "member update" in member.output())
+            day.wait("no advice", member.last_messages,
+                     lambda: member.served > member.switched_on or "member update" in member.output())
         day.update_peer_url(cluster, old_url, new_url)
 
 
@@ -174,7 +175,8 @@ def go_back_and_forward(day: StoreDay) -> None:
 def add(day: StoreDay, cluster: Cluster) -> None:
     while len(cluster.members) < 3 and is_whole(cluster):
         machine = day.new_machine()
-        variant = day.choose("add a voter", "add a learner", "add twice", "start without member add", "add, and start later")
+        variant = day.choose(
+            "add a voter", "add a learner", "add twice", "start without member add", "add, and start later")
         if variant == "start without member add":
             machine.initial_cluster, machine.is_joining = member_list([*cluster.members, machine]), True
             cluster.members.append(machine)
@@ -185,7 +187,8 @@ def add(day: StoreDay, cluster: Cluster) -> None:
             return
         day.start(cluster, machine)
         if variant == "add a learner":
-            day.etcdctl(cluster, "member", "promote", day.listed(cluster)[machine.peer_url][0], done_if="a learner member$")
+            learner, _ = day.listed(cluster)[machine.peer_url]
+            day.etcdctl(cluster, "member", "promote", learner, done_if="a learner member$")
         day.settle(cluster)
         if day.chance(0.25):
             return
@@ -246,7 +249,7 @@ def former_members_return(day: StoreDay, cluster: Cluster) -> None:
 
 
 def returning(cluster: Cluster) -> list[Machine]:
-    """Returns the former members that know a running member's address. Nothing could tell the others of their fate."""
+    """Returns the former members that know a running member's address. The others can't find the cluster."""
     addresses = {member.address for member in cluster.running}
     return [machine for machine in cluster.former if machine.peers & addresses and machine.data.exists()]
 
@@ -417,7 +420,7 @@ def split(day: StoreDay, cluster: Cluster) -> None:
 
 @on_a_cluster(0.6, lambda cluster: is_whole(cluster) and cluster.can_spare_one)
 def reinstate(day: StoreDay, cluster: Cluster) -> None:
-    """The operator replaces a cluster that is only switched off, and goes back to it when its members have stood down."""
+    """The operator replaces a cluster that is only switched off, and goes back to it when its members stand down."""
     snapshot, member = any_snapshot(day, cluster), any_member(day, cluster)
     others = [other for other in cluster.members if other is not member]
     day.stop_all(cluster)

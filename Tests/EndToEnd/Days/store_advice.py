@@ -86,8 +86,8 @@ ADVICE = [
     Advice("replace the member", r"[Rr]emove (it|the member).* add it again", replace),
     # The operator wants neither choice that this message offers, since the original serves.
     Advice("give up the copy", r"is a copy of member \w+, which runs at", replace),
-    Advice("copy or delete a file", r"copy it from another initial member, or delete it if there is none \[(?P<path>.*)\]",
-           copy_or_delete),
+    Advice("copy or delete a file",
+           r"copy it from another initial member, or delete it if there is none \[(?P<path>.*)\]", copy_or_delete),
     Advice("add it as a new member", r"add it as a new member|add it first", replace),
 ]
 

@@ -51,8 +51,9 @@ class StoreDay(Operator):
     def check(self) -> None:
         for cluster in self.clusters:
             self.settle(cluster)
-        if self.archive and self.chance(0.4) and (owed := self.production.acknowledged(time.monotonic() - ARCHIVE_SECONDS)):
-            self.check_archive(owed)
+        due = self.production.acknowledged(time.monotonic() - ARCHIVE_SECONDS)
+        if self.archive and self.chance(0.4) and due:
+            self.check_archive(due)
 
     def end(self) -> None:
         if self.archive:
@@ -98,7 +99,8 @@ class StoreDay(Operator):
         for _ in range(MOST_ADVICE):
             since = time.monotonic()
             owed = cluster.acknowledged(since)
-            describe, look = functools.partial(self.describe, cluster, since), functools.partial(self.look, cluster, since)
+            describe = functools.partial(self.describe, cluster, since)
+            look = functools.partial(self.look, cluster, since)
             if (outcome := self.wait("no advice", describe, look)) is True:
                 return self.verify(cluster, owed)
             machine, advice, words = outcome
@@ -112,10 +114,11 @@ class StoreDay(Operator):
         return "; ".join(f"{member} of {cluster} takes no write: {member.last_messages()}" for member in silent)
 
     def look(self, cluster: Cluster, since: float) -> object:
-        """Returns true if all running members have served since `since`, or else a member with its advice, or nothing."""
+        """Returns true if all running members have served since then, a member with its advice, or false."""
         silent = [member for member in cluster.running if not member.has_served(since)]
+        is_overdue = time.monotonic() - since > READ_LOG_AFTER_SECONDS
         for member in silent:
-            if (member.exits or time.monotonic() - since > READ_LOG_AFTER_SECONDS) and (found := self.advice_of(member)):
+            if (member.exits or is_overdue) and (found := self.advice_of(member)):
                 return member, *found
         return not silent
 
@@ -133,21 +136,24 @@ class StoreDay(Operator):
 
     def wait_for_history(self, cluster: Cluster) -> None:
         """The manual names a limit for a cluster whose history has no id yet, which lasts for some seconds."""
-        for member in cluster.running:
-            look = functools.partial(self.run, member.binary, "util", "history", "--data-dir", member.data)
-            self.wait("no history", f"{member} has an id", lambda look=look: "without an id" not in look().stdout, interval=0.3)
+
+        def has_id(member: Machine) -> bool:
+            return "without an id" not in self.run(member.binary, "util", "history", "--data-dir", member.data).stdout
+
+        self.wait("no history", f"{cluster} has an id", lambda: all(map(has_id, cluster.running)), interval=0.3)
 
     def wait_for_advice(self, machine: Machine) -> str:
         """Returns the messages in which a member that was left behind gives advice."""
-        _, words = self.wait(
-            "no advice", lambda: f"{machine} was left behind: {machine.last_messages()}", lambda: self.advice_of(machine))
+        _, words = self.wait("no advice", lambda: f"{machine} was left behind: {machine.last_messages()}",
+                             lambda: self.advice_of(machine))
         return words.string
 
     def wait_for_report_of_split(self, machines: list[Machine]) -> None:
-        def is_reported() -> bool:
-            return any("has split" in machine.output() and machine.raises("martlet_foreign_history_peers") for machine in machines)
+        def reports(machine: Machine) -> bool:
+            return "has split" in machine.output() and machine.raises("martlet_foreign_history_peers")
 
-        self.wait("a split is not reported", f"one of {machines} logs it, and raises the alert", is_reported, interval=0.2)
+        self.wait("a split is not reported", f"one of {machines} logs it, and raises the alert",
+                  lambda: any(map(reports, machines)), interval=0.2)
 
     def verify(self, cluster: Cluster, settled: Writes) -> None:
         """Reads every running member. Each has served since the writes of `settled`, so those are in its own log."""
@@ -163,8 +169,8 @@ class StoreDay(Operator):
             self.entries.pop(member, None)
 
     def read(self, machine: Machine) -> tuple[int, dict[str, int]]:
-        return self.wait(
-            "no service", lambda: f"{machine} answers a read: {machine.last_messages()}", machine.read, tolerate=REQUEST_ERRORS)
+        return self.wait("no service", lambda: f"{machine} answers a read: {machine.last_messages()}",
+                         machine.read, tolerate=REQUEST_ERRORS)
 
     def check_archive(self, owed: Writes) -> Optional[str]:
         """Returns the archive's history that has these writes of production, or None if a member raises an alert."""

@@ -1,4 +1,4 @@
-"""A machine of the store's days: a loopback address, a data directory, the member's unit, and a client that writes to it."""
+"""A machine of the store's days: a loopback address, a data directory, the member's unit, and a writing client."""
 
 import base64
 import dataclasses
@@ -96,14 +96,15 @@ class Machine:
     def switch_on(self, record: Callable[[Write], None], *extra_flags: str) -> None:
         """Starts the unit and the client, which passes each write to `record` before it sends it."""
         assert not self.is_on, self
-        flags = member_flags(self.member_name, self.data, f"http://{self.endpoint}", self.peer_url, self.initial_cluster)
+        client_url = f"http://{self.endpoint}"
+        flags = member_flags(self.member_name, self.data, client_url, self.peer_url, self.initial_cluster)
         flags += ["--initial-cluster-state=existing"] * self.is_joining + [*self.flags, *extra_flags]
         command = [str(self.binary), "store", *flags]
         self.exits, self.switched_on, self._writes_since_switched_on = [], time.monotonic(), 0
         self._stopping.clear()
         self._launch(command)
-        self._threads = [
-            threading.Thread(target=self._supervise, args=[command]), threading.Thread(target=self._write, args=[record])]
+        self._threads = [threading.Thread(target=self._supervise, args=[command]),
+                         threading.Thread(target=self._write, args=[record])]
         for thread in self._threads:
             thread.start()
 

@@ -70,8 +70,8 @@ class Cluster:
     def fall_back_on_disks(self) -> None:
         """From now on the cluster owes, of its earlier writes, those that a majority of its data directories hold."""
         holders = collections.Counter(key for member in self.members for key in member.holds)
-        self.owed = {
-            key: write for member in self.members for key, write in member.holds.items() if self.is_majority(holders[key])}
+        self.owed = {key: write for member in self.members for key, write in member.holds.items()
+                     if self.is_majority(holders[key])}
         for member in self.members + self.former:
             member.is_sound = False
 
@@ -79,7 +79,7 @@ class Cluster:
         """No sound member exits. While those that run undisturbed are a majority, they acknowledge writes."""
         for member in self.running:
             if member.is_sound and member.exits:
-                raise Violation("a bystander stops", f"nobody touched the data of {member} of {self}: {member.exits[0]}")
+                raise Violation("a bystander stops", f"{member} of {self} is untouched, but exits: {member.exits[0]}")
         steady = self.steady
         if self.is_majority(len(steady)) and time.monotonic() - max(member.served for member in steady) > pause_seconds:
             raise Violation("a bystander stops", f"{steady} of {self} took no write for {pause_seconds} s")
@@ -87,7 +87,7 @@ class Cluster:
     def check_keys(self, reader: object, keys: dict[str, int], owed: Writes) -> None:
         if lost := [write for key, write in owed.items() if keys.get(key) != write.revision]:
             at = sorted({write.machine for write in lost})
-            raise Violation("writes are lost", f"{reader} of {self} lacks {len(lost)} that {at} acknowledged: {lost[0]}")
+            raise Violation("writes are lost", f"{reader} of {self} lacks {len(lost)} sent to {at}: {lost[0]}")
         if foreign := keys.keys() - self.sent:
             raise Violation("histories mix", f"{reader} of {self} has {len(foreign)} foreign keys: {min(foreign)}")
 

@@ -73,8 +73,8 @@ class Operator(Day):
     def run(self, *command: Any) -> subprocess.CompletedProcess[str]:
         words = [str(word) for word in command]
         try:
-            done = subprocess.run(
-                words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=self.options.timeout, check=False)
+            done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                                  timeout=self.options.timeout, check=False)
         except subprocess.TimeoutExpired:
             raise Violation("a command hangs", " ".join(words)) from None
         with (self.folder / "commands.log").open("a") as log:
@@ -88,7 +88,7 @@ class Operator(Day):
         return done.stdout
 
     def etcdctl(self, cluster: Cluster, *words: Any, done_if: str = "", asked: Sequence[Machine] = ()) -> str:
-        """Repeats a command until it succeeds or its output matches `done_if`, as the manual says for changes of members."""
+        """Repeats a command until it succeeds or its output matches `done_if`, as the manual says to do."""
 
         def attempt() -> list[str]:
             members = asked or [max(cluster.steady or cluster.running, key=lambda member: member.served)]
