@@ -1,6 +1,7 @@
 """One machine, and the commands that run on it."""
 
 import contextlib
+import ctypes
 import json
 import os
 import re
@@ -12,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Mapping, Sequence
@@ -23,6 +25,8 @@ from .init import LARGEST_MESSAGE
 from .outside import scratch
 
 Command = Sequence[str | Path]
+_CLONE_NEWNET = 0x40000000
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class CommandFailed(Failure):
@@ -237,6 +241,19 @@ class Machine:
 
     def kill(self, pid: int, number: int = signal.SIGKILL) -> None:
         self.run(["sh", "-c", f"kill -{int(number)} {pid}"])
+
+    def new_socket(self) -> socket.socket:
+        """Returns a TCP socket in the machine's network, as a program there would get. Raises OSError if it is off."""
+
+        def create() -> socket.socket:
+            with open(f"/proc/{self._init_pid if self.is_on else 0}/ns/net") as namespace:
+                if _libc.setns(namespace.fileno(), _CLONE_NEWNET) != 0:
+                    raise OSError(ctypes.get_errno(), f"cannot enter the network of {self.name}")
+            return socket.socket(socket.AF_INET6 if ":" in self.address else socket.AF_INET)
+
+        # Only a thread of its own enters the namespace, so the caller stays outside.
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(create).result()
 
     # Power
 

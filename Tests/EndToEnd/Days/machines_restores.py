@@ -1,0 +1,255 @@
+"""The procedures of Backup.md and PointInTime.md: restoring, rehearsing and undeleting, with their likely mistakes."""
+
+import copy
+import re
+import shutil
+import time
+
+import shop
+from api import APIError
+from frame import Violation
+from harness import Failure, scratch, wait_until
+from machines_advice import printed
+from machines_clients import kubeconfig_client
+from machines_host import DATA_DIR, DayHost, Role, Standing
+from machines_operator import Moment, Operator
+from machines_volumes import CLAIM, POD, App
+
+REHEARSAL = "This is a REHEARSAL"
+# PointInTime.md promises 5 seconds, and the test machines share busy processors.
+ARCHIVE_SECONDS = 12
+# The time that old servers, left running, get to learn of their replacement.
+NOTICE_SECONDS = 20
+
+
+def choose_backup(day: Operator, target: DayHost) -> tuple[Moment, list[str]]:
+    """Draws what to restore on the target, and tries it with --dry-run. Returns it, and the words that name it."""
+    kind = day.pick(["old file", "new file", "moment", "latest"], "backup")
+    if kind in ("moment", "latest"):
+        moment = day.moments[-1] if kind == "latest" else day.pick(day.moments)
+        source = target if target in day.servers else day.pick(day.serving)
+        trial = ["snapshot", "restore", "--dry-run", "--to-time", moment.time]
+        try:
+            wait_until("the archive has it", lambda: source.type(*trial).status == 0, ARCHIVE_SECONDS, interval=1)
+        except Failure:
+            # A machine that was wiped, repaired or away lacks some moments.
+            day.note(f"  the archive of {source} lacks {moment.time}")
+            day.count("backup: the archive lacks the moment")
+        else:
+            words = ["--to-latest"] if kind == "latest" else ["--to-time", moment.time]
+            if source is not target:
+                folder = target.machine.disk / "copied-snapshots"
+                shutil.copytree(source.data / "snapshots", folder, ignore=shutil.ignore_patterns("*.tmp", "*.part"))
+                words += ["--dir", str(folder)]
+                if len(list(folder.glob("archive/*/"))) > 1:
+                    # A fresh machine can't know which history is meant. The operator takes the one that is written.
+                    newest = max(folder.glob("archive/*/**/*"), key=lambda file: file.stat().st_mtime)
+                    words += ["--history", newest.relative_to(folder / "archive").parts[0]]
+            return moment, words
+    moment = day.save(day.pick(day.serving)) if kind == "new file" else day.pick(day.snapshots)
+    return moment, [str(moment.file)]
+
+
+def type_restore(day: Operator, target: DayHost, words: list[str]) -> str:
+    command = ["snapshot", "restore", *words, *day.port_flags]
+    day.note(f"  {target} restores {' '.join(words)}")
+    if target.is_running:
+        refusal = target.type(*command)
+        if refusal.status == 0:
+            raise Violation("keeps serving", f"a restore has replaced the files of the running {target}")
+        target.service = None
+        day.must(target, *printed(r"(martlet down[^'\n]*)", refusal.errors)[1:])
+    said = day.must(target, *command)
+    if day.chance(0.2):
+        day.count("mistake: restored twice")
+        said += day.must(target, *command)
+    return said
+
+
+def rehearse(day: Operator) -> None:
+    spare = day.new_spare()
+    spare.standing = Standing.SEPARATE
+    moment, words = choose_backup(day, spare)
+    if day.chance(0.5):
+        spare.name = day.pick(day.servers).name
+        spare.flags.append(f"--node-name={spare.name}")
+    # The manual of a release without --rehearse has the flag of `up` instead.
+    is_flagged = day.pick(["with its flag", "without a flag"], "rehearsal") == "with its flag"
+    said = type_restore(day, spare, words + (["--rehearse"] if is_flagged and day.has_rejoin else []))
+    spare.flags += ["--virtual-ip=none"] if is_flagged and not day.has_rejoin else []
+    day.start(spare)
+    day.wait_for(spare)
+    if day.has_rejoin and not (REHEARSAL in said and "REHEARSAL" in spare.service.text):
+        raise Violation("one history", f"the original serves, and the restore doesn't call itself a rehearsal: {said}")
+    present = day.until("the rehearsal lists the writes", lambda: [kubeconfig_client(spare).numbers()])[0]
+    if lost := [write for write in moment.writes if write.number not in present]:
+        raise Violation("no write is lost", f"the rehearsal lacks {len(lost)} writes of its backup")
+    day.until("the rehearsal takes writes", lambda: day.clients.has_written(spare))
+    for app in moment.apps:
+        if not app.is_deleted and app.volume and app.volume.node != spare.name:
+            try:
+                kubeconfig_client(spare).send("GET", f"/api/v1/namespaces/{app.namespace}/pods/{POD}/log", seconds=1)
+            except APIError:
+                continue
+            raise Violation("one history", f"the rehearsal reads the log of production's pod in {app.namespace}")
+
+
+def restore(day: Operator) -> None:
+    place = day.pick(["first server", "another server", "spare"], "restore on")
+    if place == "spare":
+        target, retired = day.new_spare(), day.pick(day.servers)
+    else:
+        target, retired = day.servers[0] if place == "first server" else day.pick(day.servers[1:]), None
+        day.recall([target])
+    moment, words = choose_backup(day, target)
+
+    is_careless = day.chance(0.3)
+    for host in day.random.sample(day.hosts, len(day.hosts)):
+        if host.is_on and not (is_careless and host is not retired and day.chance(0.7)):
+            day.stop(host, "down" if host is target else day.pick(["down", "power cut"]))
+    day.touch()
+    running = [server for server in day.servers if server.is_running and server is not target]
+    day.count(f"restore beside running servers: {len(running)}")
+    day.clients.unaware = set(running)
+    for host in day.hosts:
+        host.may_stop = True
+
+    is_flagged = day.has_rejoin and day.chance(0.5)
+    said = type_restore(day, target, words + (["--replace"] if is_flagged else []))
+    if day.has_rejoin and (REHEARSAL in said) != (len(running) >= 2 and not is_flagged):
+        raise Violation("one history", f"with {running} running, the restore says: {said}")
+    if REHEARSAL in said:
+        day.count("advice: restore again with --replace")
+        said = type_restore(day, target, [*words, "--replace"])
+    day.clients.go_back_to(moment.writes)
+    for server in day.servers:
+        server.standing = Standing.REPLACED
+    if retired:
+        take_place_of(day, retired, target)
+    day.hosts.remove(target)
+    day.hosts.insert(0, target)
+    target.standing, target.first_command = Standing.MEMBER, ["martlet", "up", f"--virtual-ip={day.virtual_ip}"]
+    day.moments.clear()
+    day.start(target)
+    day.wait_for(target)
+    deadline = time.monotonic() + NOTICE_SECONDS
+    day.until("the old servers notice", lambda: time.monotonic() > deadline or all(
+        server.standing is not Standing.REPLACED for server in running
+    ))
+    day.clients.unaware = set()
+    bring_back(day, moment)
+    recover_apps(day, moment, said)
+
+
+def take_place_of(day: Operator, retired: DayHost, spare: DayHost) -> None:
+    """The operator gives a server's disk up, but may still switch that machine on."""
+    if day.chance(0.7):
+        spare.name = retired.name
+        spare.flags.append(f"--node-name={spare.name}")
+    day.note(f"  {spare} takes the place of {retired}")
+    if retired.is_on:
+        retired.power_off()
+    retired.wipes += 1
+    day.hosts[day.hosts.index(retired)], day.spare = spare, retired
+
+
+def bring_back(day: Operator, moment: Moment) -> None:
+    """Brings the other machines into the restored cluster. Those that are only started have to say what to do."""
+    others = day.random.sample(day.hosts[1:], len(day.hosts) - 1)
+    if (off := [host for host in others if not host.is_on]) and day.chance(0.3):
+        others.remove(off[0])
+    for host in others:
+        if host.is_running and host.standing is Standing.MEMBER:
+            continue
+        if not host.is_on:
+            host.power_on()
+        if host.role is Role.WORKER:
+            ways = ["start"] + (["leave and join"] if moment.joins.get(host) != host.joins else [])
+        else:
+            ways = ["start", "start", "move the files"] + (["rejoin"] if day.has_rejoin else [])
+        way = day.pick(ways, f"an old {host.role.value} returns by")
+        if host.service:
+            day.stop(host, "down")
+        if way == "start":
+            day.start(host)
+        elif way == "rejoin":
+            server = f"https://{day.hosts[0].address}:6443"
+            day.rejoin(host, ["martlet", "rejoin", "--server", server, "--data-dir", str(DATA_DIR)])
+        elif way == "leave and join":
+            day.leave(host)
+            day.join(host)
+        else:
+            (aside := host.machine.disk / f"moved-{next(day.numbers)}").mkdir()
+            for name in "store", "pki", "machine.json":
+                (host.data / name).rename(aside / name)
+            day.join(host)
+    day.wait_for(*others)
+
+
+def recover_apps(day: Operator, moment: Moment, said: str) -> None:
+    """The applications are as they were at the moment. The restore says how to get the volumes of later ones."""
+    later = [app for app in day.apps if app.namespace not in {each.namespace for each in moment.apps}]
+    day.apps = [copy.copy(app) for app in moment.apps]
+    for app in day.apps:
+        if app.volume and app.volume.is_usable and re.search(rf"IS GONE.*\b{app.namespace}/{CLAIM}", said):
+            raise Violation("reports are true", f"the volume of {app.namespace} is intact, but: {said}")
+    for app in later:
+        if app.volume and app.volume.is_usable and re.search(rf"made later.*\b{app.namespace}/{CLAIM}", said):
+            day.count("advice: undelete a later claim")
+            day.recall([app.volume.host])
+            command = printed(r"made later.*'(martlet undelete pvc [^']*)'", said)
+            names = {"NAME": CLAIM, "NAMESPACE": app.namespace}
+            day.until("the namespace exists", lambda app=app: shop.make_namespace(day.api, app.namespace) or True)
+            outcome = day.hosts[0].type(*(names.get(word, word) for word in command[1:]))
+            if outcome.status != 0:
+                raise Violation("advice ends in a healthy cluster", f"{command} fails: {outcome.errors}")
+            apply(day, outcome.output)
+            day.until("the workload exists", lambda app=app: day.api.apply(app.workload(app.volume.node)) or True)
+            day.apps.append(app)
+
+
+def delete_namespace(day: Operator, app: App) -> None:
+    # A pod on a machine that is off doesn't end.
+    day.recall([app.volume.host])
+    day.note(f"  {app.namespace} is deleted")
+    day.delete("Namespace", app.namespace)
+    app.is_deleted = True
+    app.witnesses = tuple((server, server.wipes) for server in day.serving)
+
+
+def apply(day: Operator, manifests: str) -> None:
+    (file := scratch() / "manifests.yaml").write_text(manifests)
+    day.until("the manifests are applied", lambda: day.serving[0].kubectl("apply", "-f", str(file)))
+
+
+def undelete(day: Operator, app: App) -> None:
+    volume = app.volume
+    is_given_away = app.has_given_volume_away
+    day.recall(None if is_given_away or not volume.is_usable else [volume.host])
+    # A worker has no archive, and neither has a server that was wiped since. The operator then tries the next machine.
+    hosts = day.random.sample(present := [host for host in day.hosts if host.is_on], len(present))
+    knowing = [host for host in day.serving if (host, host.wipes) in app.witnesses]
+
+    def ask() -> tuple[str, str]:
+        errors = []
+        for host in hosts:
+            if (outcome := host.type("undelete", "namespace", app.namespace)).status == 0 and outcome.output.strip():
+                day.note(f"  {host} undeletes {app.namespace}: {outcome.errors.strip()}")
+                return outcome.output, outcome.errors
+            errors.append(f"{host}: {outcome.errors.strip()}")
+        if knowing:
+            time.sleep(1)
+            raise Failure("; ".join(errors))
+        return "", ""
+
+    manifests, notes = day.until(f"a machine undeletes {app.namespace}", ask, share=0.5)
+    if not manifests:
+        return day.note(f"  no archive that saw the deletion of {app.namespace} is left")
+    if volume.is_usable and not is_given_away and "IS GONE" in notes:
+        raise Violation("reports are true", f"the volume of {app.namespace} is intact, but: {notes}")
+    for _ in range(day.pick([1, 1, 2])):
+        apply(day, manifests)
+    app.is_deleted = False
+    if is_given_away:
+        day.count("undelete after the volume was given away")
+        app.volume, app.given = None, frozenset()
