@@ -95,7 +95,7 @@ def wipe(day: Operator) -> None:
         day.start(host, host.first_command)
         day.wait_for(host)
         if host.standing is Standing.SEPARATE:
-            day.until(f"{host} takes writes", lambda: day.clients.has_written(host))
+            day.wait_until_written(host)
             day.replace_empty_cluster(host)
 
 
@@ -124,8 +124,8 @@ def rename(day: Operator) -> None:
     if way == "leave and join":
         day.leave(host)
     day.stop(host, "power cut")
-    host.name, host.flags = new, [f"--node-name={new}"] if way == "--node-name alone" else []
-    if not host.flags:
+    host.name, host.flags = new, [] if way == "the host name alone" else [f"--node-name={new}"]
+    if way != "--node-name alone":
         host.machine.name = new
     host.power_on()
     if way == "leave and join":
@@ -173,6 +173,12 @@ def bring_in(day: Operator, host: DayHost, role: Role) -> None:
     day.until("the node is uncordoned", lambda: day.serving[0].kubectl("uncordon", host.name))
 
 
+def change_role(day: Operator, host: DayHost, role: Role) -> None:
+    day.note(f"  {host} becomes a {role.value}")
+    take_out(day, host)
+    bring_in(day, host, role)
+
+
 @ACTIONS.add()
 def remove_and_join(day: Operator) -> None:
     host = day.pick_to_stop(day.hosts)
@@ -183,11 +189,9 @@ def remove_and_join(day: Operator) -> None:
 @ACTIONS.add(weight=0.7)
 def swap_roles(day: Operator) -> None:
     day.recall()
-    (worker,) = (host for host in day.hosts if host.role is Role.WORKER)
-    for host, role in (worker, Role.SERVER), (day.pick(day.servers), Role.WORKER):
-        day.note(f"  {host} becomes a {role.value}")
-        take_out(day, host)
-        bring_in(day, host, role)
+    server = day.pick(day.servers)
+    change_role(day, day.workers[0], Role.SERVER)
+    change_role(day, server, Role.WORKER)
 
 
 @ACTIONS.add()
@@ -197,7 +201,14 @@ def save(day: Operator) -> None:
         day.deploy(App(f"app{next(day.numbers)}", day.chance(0.5)))
 
 
-ACTIONS.add(weight=1.5)(restores.restore)
+@ACTIONS.add(weight=1.5)
+def restore(day: Operator) -> None:
+    restores.restore(day)
+    if not day.workers:
+        day.check()
+        change_role(day, day.pick_to_stop(day.servers[1:]), Role.WORKER)
+
+
 ACTIONS.add()(restores.rehearse)
 
 

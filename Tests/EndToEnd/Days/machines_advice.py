@@ -44,6 +44,9 @@ def settle_copy(day: "Operator", host: DayHost, command: list[str], message: str
         return day.start(host)
     if "--purge" in command and host.standing is not Standing.COPY:
         raise Violation("advice keeps data", f"{host} is no copy, and is advised to erase its volumes: {message}")
+    if host.standing is Standing.COPY and day.chance(0.5):
+        day.count("mistake: leave on a copy")
+        host.type("leave")
     leave(day, host, command, message)
 
 
@@ -58,6 +61,16 @@ def leave(day: "Operator", host: DayHost, command: list[str], message: str) -> N
 def remove(day: "Operator", host: DayHost, command: list[str], message: str) -> None:
     day.remove(host, host.name if command[2].isupper() else command[2])
     day.join(host)
+
+
+def delete_node(day: "Operator", host: DayHost, command: list[str], message: str) -> None:
+    day.delete("Node", command[3])
+    day.join(host)
+
+
+def move_files(day: "Operator", host: DayHost, command: list[str], message: str) -> None:
+    day.down(host)
+    day.move_files_and_join(host)
 
 
 def join(day: "Operator", host: DayHost, command: list[str], message: str) -> None:
@@ -77,7 +90,9 @@ TABLE = [
     Advice("purge", r"'(martlet down --purge[^']*)'", settle_copy),
     Advice("leave", r"'(martlet leave(?! --local)[^']*)'", leave),
     Advice("remove", r"'(martlet remove [^']+)'", remove),
+    Advice("delete the node", r"'(kubectl delete node [^']+)'", delete_node),
     Advice("new join command", r"'(martlet token create[^']*)'", join),
+    Advice("move the files", r"(move store, pki and machine.json out)", move_files, while_waiting=True),
     # Machines.md explains this refusal, which names no command.
     Advice("the virtual IP is taken", r"(another host has the virtual IP)", give_up_founding),
 ]

@@ -83,11 +83,12 @@ class Clients:
         self._numbers = itertools.count(1)
         self._required: set[Write] = set()
         self._forbidden: set[Write] = set()
-        self._separate_routes: set[tuple[DayHost, str]] = set()
         # A restore has announced the loss of the writes that began before this time, except those of its backup.
         self._restored_at = 0.0
         # The start of the last write that the virtual IP acknowledged.
         self.served_at = 0.0
+        # The same for the kubeconfigs of separate clusters.
+        self.written_at: dict[DayHost, float] = {}
         # The time since which nobody has touched a member, or None while the operator works on one.
         self.untouched_since: float | None = None
         # Old servers that were left running through a restore, and haven't had the time to learn of it.
@@ -157,7 +158,8 @@ class Clients:
         if standing is Standing.SEPARATE:
             with self._lock:
                 self._forbidden.add(write)
-                self._separate_routes.add((host, route))
+            if route == "kubeconfig":
+                self.written_at[host] = write.began
         else:
             self._require(write)
 
@@ -171,10 +173,6 @@ class Clients:
         """Raises what a client has found meanwhile."""
         if self._violation:
             raise self._violation
-
-    def has_written(self, host: DayHost) -> bool:
-        """Returns whether the kubeconfig of a separate cluster has taken a write."""
-        return (host, "kubeconfig") in self._separate_routes
 
     def acknowledged(self) -> frozenset[Write]:
         with self._lock:

@@ -20,7 +20,7 @@ from cluster import Build
 from frame import Day, Violation
 from harness import Failure, Site, scratch, wait_until
 from machines_clients import Client, Clients, Write
-from machines_host import DayHost, Role, Standing
+from machines_host import DATA_DIR, DayHost, Role, Standing
 from machines_volumes import CLAIM, POD, RETAINING_CLASS, App, Volume, check_lines
 
 T = TypeVar("T")
@@ -102,6 +102,10 @@ class Operator(Day):
         return [host for host in self.hosts if host.role is Role.SERVER]
 
     @property
+    def workers(self) -> list[DayHost]:
+        return [host for host in self.hosts if host.role is Role.WORKER]
+
+    @property
     def absent(self) -> list[DayHost]:
         return [host for host in self.hosts if not host.is_on]
 
@@ -152,6 +156,11 @@ class Operator(Day):
     def wait_until_served(self) -> None:
         began = time.monotonic()
         self.until("the virtual IP takes writes", lambda: self.clients.served_at > began)
+
+    def wait_until_written(self, host: DayHost) -> None:
+        """Waits for a write through the kubeconfig of a machine that has a separate cluster."""
+        began = time.monotonic()
+        self.until(f"the kubeconfig of {host} takes writes", lambda: self.clients.written_at.get(host, 0) > began)
 
     def _attend(self) -> None:
         if self.clients:
@@ -237,17 +246,27 @@ class Operator(Day):
                 self.wait_for(host)
 
     def stop(self, host: DayHost, how: str) -> None:
+        if how == "down":
+            return self.down(host)
         self.note(f"  {host} stops by {how}")
-        if host in self.hosts:
-            self.touch()
+        self.touch()
         service, host.service = host.service, None
         if how == "power cut":
             host.power_off()
-        elif how == "down":
-            self.must(host, "down")
         elif service:
             service.send(signal.SIGTERM)
             self.until(f"{host} has stopped", lambda: service.poll() is not None)
+
+    def down(self, *hosts: DayHost) -> None:
+        self.touch()
+        commands = []
+        for host in hosts:
+            self.note(f"  {host} stops by down")
+            host.service = None
+            commands.append(host.machine.start(["martlet", "down", f"--data-dir={DATA_DIR}"], "typed"))
+        self.until(f"'martlet down' ends on {list(hosts)}", lambda: all(each.poll() is not None for each in commands))
+        if failed := [command for command in commands if command.poll() != 0]:
+            raise Violation("procedures work", f"{failed[0].label} has failed: {failed[0].text}")
 
     def join(self, host: DayHost) -> None:
         """Starts a join. A server's join is awaited, or its failure, since the manual adds one machine at a time."""
@@ -268,6 +287,18 @@ class Operator(Day):
         service = host.start_service(command, with_flags)
         if host.role is Role.SERVER and self.serving:
             self.until(f"{host} has joined", lambda: host.was_ready or service.poll() is not None)
+
+    def move_files_and_join(self, host: DayHost) -> None:
+        """Brings an old server into a restored cluster in the way of release 0.3."""
+        (aside := host.machine.disk / f"moved-{next(self.numbers)}").mkdir()
+        for name in "store", "pki", "machine.json":
+            (host.data / name).rename(aside / name)
+        self.join(host)
+
+    def type_rejoin(self, host: DayHost) -> None:
+        server = self.pick([server for server in self.serving if server is not host])
+        self.note(f"  {host} rejoins at {server}")
+        self.rejoin(host, ["martlet", "rejoin", f"--server=https://{server.address}:6443", f"--data-dir={DATA_DIR}"])
 
     def leave(self, host: DayHost, command: list[str] | None = None) -> None:
         self.note(f"  {host} leaves")

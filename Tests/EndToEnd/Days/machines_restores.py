@@ -11,7 +11,7 @@ from frame import Violation
 from harness import Failure, scratch, wait_until
 from machines_advice import printed
 from machines_clients import kubeconfig_client
-from machines_host import DATA_DIR, DayHost, Role, Standing
+from machines_host import DayHost, Role, Standing
 from machines_operator import Moment, Operator
 from machines_volumes import CLAIM, POD, App
 
@@ -38,7 +38,7 @@ def choose_backup(day: Operator, target: DayHost) -> tuple[Moment, list[str]]:
         else:
             words = ["--to-latest"] if kind == "latest" else ["--to-time", moment.time]
             if source is not target:
-                folder = target.machine.disk / "copied-snapshots"
+                folder = target.machine.disk / f"snapshots-{next(day.numbers)}"
                 shutil.copytree(source.data / "snapshots", folder, ignore=shutil.ignore_patterns("*.tmp", "*.part"))
                 words += ["--dir", str(folder)]
                 if len(list(folder.glob("archive/*/"))) > 1:
@@ -48,6 +48,17 @@ def choose_backup(day: Operator, target: DayHost) -> tuple[Moment, list[str]]:
             return moment, words
     moment = day.save(day.pick(day.serving)) if kind == "new file" else day.pick(day.snapshots)
     return moment, [str(moment.file)]
+
+
+def heed_warnings(day: Operator, target: DayHost, moment: Moment, words: list[str]) -> tuple[Moment, list[str]]:
+    """Takes a later backup if the dry run warns of a claim whose volume has gone to another namespace since."""
+    said = day.must(target, "snapshot", "restore", "--dry-run", *words, *day.port_flags)
+    donors = [app for app in moment.apps if not app.is_deleted and app.volume and app.has_given_volume_away]
+    if any(re.search(rf"(ANOTHER CLAIM|can't be known).*\b{app.namespace}/{CLAIM}", said) for app in donors):
+        day.count("advice: restore a later moment")
+        moment = day.save(day.pick(day.serving))
+        return moment, [str(moment.file)]
+    return moment, words
 
 
 def type_restore(day: Operator, target: DayHost, words: list[str]) -> str:
@@ -67,46 +78,62 @@ def type_restore(day: Operator, target: DayHost, words: list[str]) -> str:
 
 
 def rehearse(day: Operator) -> None:
-    spare = day.new_spare()
-    spare.standing = Standing.SEPARATE
-    moment, words = choose_backup(day, spare)
-    if day.chance(0.5):
-        spare.name = day.pick(day.servers).name
-        spare.flags.append(f"--node-name={spare.name}")
+    """A rehearsal on the spare machine goes on during later actions. One on a server is undone at once."""
+    place = day.pick(["spare", "spare", "a server"] if day.has_rejoin else ["spare"], "rehearsal on")
+    host = day.new_spare() if place == "spare" else day.pick_to_stop(day.servers)
+    moment, words = choose_backup(day, host)
+    if host is day.spare and day.chance(0.5):
+        host.name = day.pick(day.servers).name
+        host.flags.append(f"--node-name={host.name}")
+    elif host is not day.spare:
+        day.down(host)
+        day.wait_until_served()
+    host.standing = Standing.SEPARATE
     # The manual of a release without --rehearse has the flag of `up` instead.
     is_flagged = day.pick(["with its flag", "without a flag"], "rehearsal") == "with its flag"
-    said = type_restore(day, spare, words + (["--rehearse"] if is_flagged and day.has_rejoin else []))
-    spare.flags += ["--virtual-ip=none"] if is_flagged and not day.has_rejoin else []
-    day.start(spare)
-    day.wait_for(spare)
-    if day.has_rejoin and not (REHEARSAL in said and "REHEARSAL" in spare.service.text):
+    said = type_restore(day, host, words + (["--rehearse"] if is_flagged and day.has_rejoin else []))
+    host.flags += ["--virtual-ip=none"] if is_flagged and not day.has_rejoin else []
+    day.start(host)
+    day.wait_for(host)
+    if day.has_rejoin and not (REHEARSAL in said and "REHEARSAL" in host.service.text):
         raise Violation("one history", f"the original serves, and the restore doesn't call itself a rehearsal: {said}")
-    present = day.until("the rehearsal lists the writes", lambda: [kubeconfig_client(spare).numbers()])[0]
+    check_rehearsal(day, host, moment)
+    if host is not day.spare:
+        day.down(host)
+        day.type_rejoin(host)
+
+
+def check_rehearsal(day: Operator, host: DayHost, moment: Moment) -> None:
+    day.wait_until_written(host)
+    (present,) = day.until("the rehearsal lists the writes", lambda: [kubeconfig_client(host).numbers()])
     if lost := [write for write in moment.writes if write.number not in present]:
         raise Violation("no write is lost", f"the rehearsal lacks {len(lost)} writes of its backup")
-    day.until("the rehearsal takes writes", lambda: day.clients.has_written(spare))
     for app in moment.apps:
-        if not app.is_deleted and app.volume and app.volume.node != spare.name:
+        if not app.is_deleted and app.volume and app.volume.node != host.name:
             try:
-                kubeconfig_client(spare).send("GET", f"/api/v1/namespaces/{app.namespace}/pods/{POD}/log", seconds=1)
+                kubeconfig_client(host).send("GET", f"/api/v1/namespaces/{app.namespace}/pods/{POD}/log", seconds=1)
             except APIError:
                 continue
             raise Violation("one history", f"the rehearsal reads the log of production's pod in {app.namespace}")
 
 
 def restore(day: Operator) -> None:
-    place = day.pick(["first server", "another server", "spare"], "restore on")
+    place = day.pick(["first server", "another server", "spare"] * 2 + ["the worker"], "restore on")
     if place == "spare":
         target, retired = day.new_spare(), day.pick(day.servers)
     else:
-        target, retired = day.servers[0] if place == "first server" else day.pick(day.servers[1:]), None
+        hosts = {"first server": day.servers[:1], "another server": day.servers[1:], "the worker": day.workers}
+        target, retired = day.pick(hosts[place]), None
         day.recall([target])
-    moment, words = choose_backup(day, target)
+    moment, words = heed_warnings(day, target, *choose_backup(day, target))
 
-    is_careless = day.chance(0.3)
-    for host in day.random.sample(day.hosts, len(day.hosts)):
-        if host.is_on and not (is_careless and host is not retired and day.chance(0.7)):
-            day.stop(host, "down" if host is target else day.pick(["down", "power cut"]))
+    ways = ["down", "power cut"] + (["nothing"] * 4 if day.chance(0.3) else [])
+    drawn = {host: day.pick(ways[:2] if host is retired else ways) for host in day.hosts if host.is_on}
+    day.down(*(host for host, way in drawn.items() if way == "down"))
+    for host in (host for host, way in drawn.items() if way == "power cut"):
+        day.stop(host, "power cut")
+    if not target.is_on:
+        target.power_on()
     day.touch()
     running = [server for server in day.servers if server.is_running and server is not target]
     day.count(f"restore beside running servers: {len(running)}")
@@ -128,7 +155,8 @@ def restore(day: Operator) -> None:
         take_place_of(day, retired, target)
     day.hosts.remove(target)
     day.hosts.insert(0, target)
-    target.standing, target.first_command = Standing.MEMBER, ["martlet", "up", f"--virtual-ip={day.virtual_ip}"]
+    target.role, target.standing = Role.SERVER, Standing.MEMBER
+    target.first_command = ["martlet", "up", f"--virtual-ip={day.virtual_ip}"]
     day.moments.clear()
     day.start(target)
     day.wait_for(target)
@@ -173,16 +201,12 @@ def bring_back(day: Operator, moment: Moment) -> None:
         if way == "start":
             day.start(host)
         elif way == "rejoin":
-            server = f"https://{day.hosts[0].address}:6443"
-            day.rejoin(host, ["martlet", "rejoin", "--server", server, "--data-dir", str(DATA_DIR)])
+            day.type_rejoin(host)
         elif way == "leave and join":
             day.leave(host)
             day.join(host)
         else:
-            (aside := host.machine.disk / f"moved-{next(day.numbers)}").mkdir()
-            for name in "store", "pki", "machine.json":
-                (host.data / name).rename(aside / name)
-            day.join(host)
+            day.move_files_and_join(host)
     day.wait_for(*others)
 
 
@@ -230,10 +254,10 @@ def undelete(day: Operator, app: App) -> None:
     hosts = day.random.sample(present := [host for host in day.hosts if host.is_on], len(present))
     knowing = [host for host in day.serving if (host, host.wipes) in app.witnesses]
 
-    def ask() -> tuple[str, str]:
+    def ask(*flags: str) -> tuple[str, str]:
         errors = []
         for host in hosts:
-            if (outcome := host.type("undelete", "namespace", app.namespace)).status == 0 and outcome.output.strip():
+            if (outcome := host.type("undelete", "namespace", app.namespace, *flags)).status == 0 and outcome.output:
                 day.note(f"  {host} undeletes {app.namespace}: {outcome.errors.strip()}")
                 return outcome.output, outcome.errors
             errors.append(f"{host}: {outcome.errors.strip()}")
@@ -245,10 +269,17 @@ def undelete(day: Operator, app: App) -> None:
     manifests, notes = day.until(f"a machine undeletes {app.namespace}", ask, share=0.5)
     if not manifests:
         return day.note(f"  no archive that saw the deletion of {app.namespace} is left")
-    if volume.is_usable and not is_given_away and "IS GONE" in notes:
+    if volume.is_usable and not is_given_away and re.search("IS GONE|DOESN'T GET ITS VOLUME", notes):
         raise Violation("reports are true", f"the volume of {app.namespace} is intact, but: {notes}")
+    if volume.is_usable and not is_given_away and "CAN'T BE KNOWN" in notes:
+        # The operator knows that nobody else has had the volume.
+        day.count("advice: bind the volume")
+        manifests, notes = ask(*printed(r"(--bind-volume [\w-]+)", notes))
     for _ in range(day.pick([1, 1, 2])):
         apply(day, manifests)
+    for command in re.findall(r"'kubectl (annotate pvc [^']+)'", notes):
+        day.count("advice: give the claim an empty volume")
+        day.until(f"'{command}' succeeds", lambda command=command: day.serving[0].kubectl(*command.split()))
     app.is_deleted = False
     if is_given_away:
         day.count("undelete after the volume was given away")
