@@ -219,10 +219,13 @@ def delete_namespace(day: Operator) -> None:
 
 @ACTIONS.add(weight=1.5)
 def undelete(day: Operator) -> None:
-    app = day.pick([app for app in day.apps if app.is_deleted] or day.apps)
-    if not app.is_deleted:
-        restores.delete_namespace(day, app)
-    restores.undelete(day, app)
+    """Puts back up to two namespaces. If none is deleted, the operator first deletes one by mistake."""
+    if not any(app.is_deleted for app in day.apps):
+        delete_namespace(day)
+    deleted = [app for app in day.apps if app.is_deleted]
+    for app in day.random.sample(deleted, min(2, len(deleted))):
+        restores.undelete(day, app)
+        day.check()
 
 
 def donors(day: Operator) -> list[App]:
@@ -286,6 +289,7 @@ def go_back_and_forward(day: Operator) -> None:
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--older-binary", type=absolute_path, help="the release to go back to (default: --binary)")
+    parser.add_argument("--without", nargs="+", default=[], choices=list(ACTIONS), metavar="ACTION", help="don't draw these")
     parser.add_argument("--timeout", type=int, default=120, help="the longest wait, in seconds (default: 120)")
 
 

@@ -17,7 +17,7 @@ import machines_advice
 import shop
 from api import APIError
 from cluster import Build
-from frame import Day, Violation
+from frame import Actions, Day, Violation
 from harness import Failure, Site, scratch, wait_until
 from machines_clients import Client, Clients, Write
 from machines_host import DATA_DIR, DayHost, Role, Standing
@@ -43,6 +43,9 @@ class Moment:
 class Operator(Day):
     site: Site | None = None
     clients: Clients | None = None
+
+    def live(self, actions: Actions) -> None:
+        super().live(Actions({name: action for name, action in actions.items() if name not in self.options.without}))
 
     def begin(self) -> None:
         self.site = Site()
@@ -373,8 +376,7 @@ class Operator(Day):
     def check(self) -> None:
         self.wait_for(*(host for host in self.hosts if host.is_on))
         self.wait_until_served()
-        for server in self.serving:
-            self.until(f"{server} lists the writes", lambda server=server: self.clients.check(server) or True)
+        self.check_writes()
         names = {host.name for host in self.hosts}
         for node in self.until("the nodes are listed", lambda: self.api.items("Node")):
             if (name := node["metadata"]["name"]) not in names:
@@ -397,6 +399,10 @@ class Operator(Day):
         self._advised.clear()
         self.clients.untouched_since = self.clients.untouched_since or time.monotonic()
         self.moments.append(self._moment())
+
+    def check_writes(self) -> None:
+        for server in self.serving:
+            self.until(f"{server} lists the writes", lambda server=server: self.clients.check(server) or True)
 
     def _check_ledger(self, app: App) -> bool:
         """Returns whether the pod has written since the last check."""

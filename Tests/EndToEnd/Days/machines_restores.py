@@ -105,6 +105,7 @@ def rehearse(day: Operator) -> None:
 
 def check_rehearsal(day: Operator, host: DayHost, moment: Moment) -> None:
     day.wait_until_written(host)
+    day.check_writes()
     (present,) = day.until("the rehearsal lists the writes", lambda: [kubeconfig_client(host).numbers()])
     if lost := [write for write in moment.writes if write.number not in present]:
         raise Violation("no write is lost", f"the rehearsal lacks {len(lost)} writes of its backup")
