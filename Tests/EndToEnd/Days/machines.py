@@ -8,6 +8,7 @@ Docs/Internals/Testing/OperatorDays.md describes the checks.
 
 import argparse
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -97,6 +98,15 @@ def wipe(day: Operator) -> None:
         if host.standing is Standing.SEPARATE:
             day.wait_until_written(host)
             day.replace_empty_cluster(host)
+
+
+@ACTIONS.add(weight=0.7)
+def wipe_store(day: Operator) -> None:
+    """A server loses only its store's folder, and keeps its keys and volumes."""
+    host = day.pick_to_stop(day.servers)
+    day.stop(host, "power cut")
+    shutil.rmtree(host.data / "store")
+    day.boot(host)
 
 
 @ACTIONS.add()
@@ -210,6 +220,7 @@ def restore(day: Operator) -> None:
 
 
 ACTIONS.add()(restores.rehearse)
+ACTIONS.add(weight=0.7, when=lambda day: day.has_rejoin)(restores.restore_by_mistake)
 
 
 @ACTIONS.add(when=live_apps)

@@ -93,7 +93,8 @@ TABLE = [
     Advice("delete the node", r"'(kubectl delete node [^']+)'", delete_node),
     Advice("new join command", r"'(martlet token create[^']*)'", join),
     Advice("move the files", r"(move store, pki and machine.json out)", move_files, while_waiting=True),
-    # Machines.md explains this refusal, which names no command.
+    # These refusals name no command, but the manual explains them.
+    Advice("the join command is outdated", r"(cannot join the cluster: \S+ doesn)'t answer", join),
     Advice("the virtual IP is taken", r"(another host has the virtual IP)", give_up_founding),
 ]
 

@@ -91,8 +91,9 @@ class Clients:
         self.written_at: dict[DayHost, float] = {}
         # The time since which nobody has touched a member, or None while the operator works on one.
         self.untouched_since: float | None = None
-        # Old servers that were left running through a restore, and haven't had the time to learn of it.
-        self.unaware: set[DayHost] = set()
+        # Servers of another history that may have the virtual IP for now, since the operator has asked for two: old ones
+        # that were left running through a restore, or one that was restored by mistake. No write counts meanwhile.
+        self.rivals: set[DayHost] = set()
         self._violation: Violation | None = None
         self._is_closed = threading.Event()
         self._threads: list[threading.Thread] = []
@@ -135,7 +136,7 @@ class Clients:
                 self._required.add(write)
 
     def _use_virtual_ip(self) -> None:
-        is_contested = bool(self.unaware)
+        is_contested = bool(self.rivals)
         if write := self._write(self.production, "the virtual IP"):
             self.served_at = write.began
             if not is_contested:
@@ -144,7 +145,7 @@ class Clients:
             raise Violation("keeps serving", f"the virtual IP has taken no write for {LONGEST_SILENCE_SECONDS} s")
 
     def _use_machine(self, host: DayHost, routes: itertools.cycle) -> None:
-        route, standing, is_contested = next(routes), host.standing, bool(self.unaware)
+        route, standing, is_contested = next(routes), host.standing, bool(self.rivals)
         if not host.is_on:
             return
         try:
@@ -165,7 +166,7 @@ class Clients:
 
     def _watch(self, host: DayHost) -> None:
         standing = host.standing
-        is_stranger = standing in (Standing.REPLACED, Standing.SEPARATE) and host not in self.unaware
+        is_stranger = standing in (Standing.REPLACED, Standing.SEPARATE) and host not in self.rivals
         if is_stranger and host.has_address(self.virtual_ip) and host.standing is standing:
             raise Violation("one history", f"{host} ({standing.value}) has taken the virtual IP")
 

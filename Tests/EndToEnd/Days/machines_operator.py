@@ -4,6 +4,7 @@ import copy
 import dataclasses
 import datetime
 import itertools
+import re
 import shlex
 import shutil
 import signal
@@ -173,17 +174,22 @@ class Operator(Day):
         self._is_attending = True
         try:
             for host in [*self.hosts, *([self.spare] if self.spare else [])]:
-                if host.service and not host.is_ready:
+                if host.service:
                     self._read_service(host)
         finally:
             self._is_attending = False
 
     def _read_service(self, host: DayHost) -> None:
         status, text = host.service.poll(), host.service.text
+        if split := re.search(".*the cluster is split.*", text):
+            # The manual allows a split only after a partition, and the days have none.
+            raise Violation("one history", f"{host} says: {split[0]}")
         if status is None:
-            lines = text[host.read_up_to:text.rfind("\n") + 1]
-            if host.role is Role.WORKER and not self.serving:
+            # A worker that has lost its servers says so while it runs. The advice can be followed once they serve.
+            is_heeded = bool(self.serving) if host.role is Role.WORKER else not host.was_ready
+            if not is_heeded or host.standing is Standing.SEPARATE:
                 return
+            lines = text[host.read_up_to:text.rfind("\n") + 1]
             host.read_up_to += len(lines)
             is_advised = any(machines_advice.follow(self, host, line, is_waiting=True) for line in lines.splitlines())
         else:

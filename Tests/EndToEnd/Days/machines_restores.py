@@ -138,7 +138,7 @@ def restore(day: Operator) -> None:
     day.touch()
     running = [server for server in day.servers if server.is_running and server is not target]
     day.count(f"restore beside running servers: {len(running)}")
-    day.clients.unaware = set(running)
+    day.clients.rivals = set(running)
     for host in day.hosts:
         host.may_stop = True
 
@@ -165,9 +165,41 @@ def restore(day: Operator) -> None:
     day.until("the old servers notice", lambda: time.monotonic() > deadline or all(
         server.standing is not Standing.REPLACED for server in running
     ))
-    day.clients.unaware = set()
+    day.clients.rivals = set()
     bring_back(day, moment)
     recover_apps(day, moment, said)
+
+
+def restore_by_mistake(day: Operator) -> None:
+    """A restore on the spare replaces the stopped cluster, and the operator then reinstates the old servers."""
+    day.recall()
+    spare = day.new_spare()
+    moment = day.save(day.pick(day.serving))
+    for host in day.hosts:
+        day.stop(host, "power cut")
+    spare.standing = Standing.SEPARATE
+    day.clients.rivals = {spare}
+    type_restore(day, spare, [str(moment.file), *(["--replace"] if day.chance(0.5) else [])])
+    day.start(spare)
+    day.wait_for(spare)
+    returning = day.random.sample(day.servers, day.random.randint(1, len(day.servers)))
+    commands = {}
+    for host in returning:
+        day.boot(host)
+        # The operator reads on to the second piece of advice.
+        service, host.service = host.service, None
+        day.until(f"{host} stands down", lambda service=service: service.poll() is not None)
+        commands[host] = printed(r"'(martlet reinstate[^']*)'", service.text)
+    day.down(spare)
+    day.dismiss_spare()
+    day.clients.rivals = set()
+    for host in day.hosts:
+        if host in commands:
+            day.must(host, *commands[host][1:])
+        else:
+            host.power_on()
+    for host in day.hosts:
+        day.start(host)
 
 
 def take_place_of(day: Operator, retired: DayHost, spare: DayHost) -> None:
