@@ -175,6 +175,9 @@ class Clients:
         if self._violation:
             raise self._violation
 
+    def takes_write(self, server: DayHost) -> bool:
+        return self._write(Client(server.address, server.kubeconfig), "a probe") is not None
+
     def acknowledged(self) -> frozenset[Write]:
         with self._lock:
             return frozenset(self._required)

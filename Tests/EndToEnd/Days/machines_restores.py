@@ -139,6 +139,9 @@ def restore(day: Operator) -> None:
     running = [server for server in day.servers if server.is_running and server is not target]
     day.count(f"restore beside running servers: {len(running)}")
     day.clients.rivals = set(running)
+    if len(running) == 1:
+        # A leader notices the loss of its quorum only after an election timeout.
+        day.until("the last server fails a write", lambda: not day.clients.takes_write(running[0]))
     for host in day.hosts:
         host.may_stop = True
 
