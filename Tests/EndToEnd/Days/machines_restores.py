@@ -88,10 +88,10 @@ def rehearse(day: Operator) -> None:
     elif host is not day.spare:
         day.down(host)
         day.wait_until_served()
-    host.standing = Standing.SEPARATE
     # The manual of a release without --rehearse has the flag of `up` instead.
     is_flagged = day.pick(["with its flag", "without a flag"], "rehearsal") == "with its flag"
     said = type_restore(day, host, words + (["--rehearse"] if is_flagged and day.has_rejoin else []))
+    host.standing = Standing.SEPARATE
     host.flags += ["--virtual-ip=none"] if is_flagged and not day.has_rejoin else []
     day.start(host)
     day.wait_for(host)
