@@ -109,6 +109,21 @@ def wipe_store(day: Operator) -> None:
     day.boot(host)
 
 
+@ACTIONS.add(weight=0.7)
+def replace_machine(day: Operator) -> None:
+    """The spare takes the place of a machine that is thought dead, and that may boot after all."""
+    dead = day.pick_to_stop(day.hosts)
+    day.stop(dead, "power cut")
+    day.remove(dead, dead.name)
+    spare = day.new_spare()
+    spare.role = dead.role
+    restores.take_place_of(day, dead, spare)
+    day.join(spare)
+    if day.chance(0.5):
+        day.check()
+        boot_spare(day)
+
+
 @ACTIONS.add()
 def readdress_one(day: Operator) -> None:
     host = day.pick_to_stop(day.hosts)

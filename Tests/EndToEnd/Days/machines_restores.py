@@ -206,7 +206,7 @@ def restore_by_mistake(day: Operator) -> None:
 
 
 def take_place_of(day: Operator, retired: DayHost, spare: DayHost) -> None:
-    """The operator gives a server's disk up, but may still switch that machine on."""
+    """The operator gives a machine's disk up, but may still switch that machine on."""
     if day.chance(0.7):
         spare.name = retired.name
         spare.flags.append(f"--node-name={spare.name}")
