@@ -315,7 +315,9 @@ def go_back_and_forward(day: Operator) -> None:
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--older-binary", type=absolute_path, help="the release to go back to (default: --binary)")
-    parser.add_argument("--without", nargs="+", default=[], choices=list(ACTIONS), metavar="ACTION", help="don't draw these")
+    parser.add_argument(
+        "--without", nargs="+", default=[], choices=list(ACTIONS), metavar="ACTION", help="never draw these actions"
+    )
     parser.add_argument("--timeout", type=int, default=120, help="the longest wait, in seconds (default: 120)")
 
 

@@ -25,7 +25,7 @@ from machines_host import DayHost, Standing
 OBJECTS = "/api/v1/namespaces/default/configmaps"
 PAUSE_SECONDS = 0.4
 # An untouched cluster may go this long without acknowledging a write, since the test machines share busy processors.
-LONGEST_SILENCE_SECONDS = 20
+SILENCE_SECONDS = 20
 
 
 class Client(API):
@@ -91,8 +91,8 @@ class Clients:
         self.written_at: dict[DayHost, float] = {}
         # The time since which nobody has touched a member, or None while the operator works on one.
         self.untouched_since: float | None = None
-        # Servers of another history that may have the virtual IP for now, since the operator has asked for two: old ones
-        # that were left running through a restore, or one that was restored by mistake. No write counts meanwhile.
+        # The operator has asked for two histories while these servers run, so they may have the virtual IP, and no
+        # write counts. They are old ones that were left running through a restore, or one that was restored by mistake.
         self.rivals: set[DayHost] = set()
         self._violation: Violation | None = None
         self._is_closed = threading.Event()
@@ -141,8 +141,8 @@ class Clients:
             self.served_at = write.began
             if not is_contested:
                 self._require(write)
-        elif (since := self.untouched_since) and time.monotonic() - max(since, self.served_at) > LONGEST_SILENCE_SECONDS:
-            raise Violation("keeps serving", f"the virtual IP has taken no write for {LONGEST_SILENCE_SECONDS} s")
+        elif (since := self.untouched_since) and time.monotonic() - max(since, self.served_at) > SILENCE_SECONDS:
+            raise Violation("keeps serving", f"the virtual IP has taken no write for {SILENCE_SECONDS} s")
 
     def _use_machine(self, host: DayHost, routes: itertools.cycle) -> None:
         route, standing, is_contested = next(routes), host.standing, bool(self.rivals)

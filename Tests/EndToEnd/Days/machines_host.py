@@ -57,7 +57,9 @@ class DayHost(Host):
         self._mount()
 
     def __repr__(self) -> str:
-        return self.name if self.machine.disk.name.endswith(f"-{self.name}") else f"{self.name}({self.machine.disk.name})"
+        """The node's name, and the folder of the machine's logs if that has another."""
+        folder = self.machine.disk.name
+        return self.name if folder.endswith(f"-{self.name}") else f"{self.name}({folder})"
 
     @property
     def is_on(self) -> bool:

@@ -17,7 +17,7 @@ import logs
 import machines_advice
 import shop
 from api import APIError
-from cluster import Build
+from cluster import Build, ready_nodes
 from frame import Actions, Day, Violation
 from harness import Failure, Site, scratch, wait_until
 from machines_clients import Client, Clients, Write
@@ -431,9 +431,8 @@ class Operator(Day):
         if (outcome := serving[-1].type("status")).status != 0:
             time.sleep(1)
             raise Failure(outcome.output + outcome.errors)
-        addresses = {node["metadata"]["name"]: node["status"]["addresses"][0]["address"] for node in self.api.items("Node")}
-        if addresses != {host.name: host.address for host in self.hosts}:
-            raise Failure(f"the nodes are {addresses}")
+        if (addresses := ready_nodes(self.api)) != {host.name: host.address for host in self.hosts}:
+            raise Failure(f"the ready nodes are {addresses}")
         if len(holders := [host for host in self.hosts if host.has_address(self.virtual_ip)]) != 1:
             raise Failure(f"{holders} have the virtual IP")
         return True

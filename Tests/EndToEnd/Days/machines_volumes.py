@@ -86,7 +86,8 @@ class App:
         preference = {"weight": 100, "preference": {"matchExpressions": [name]}}
         container = {
             "name": "writer", "image": images.reference("back"), "imagePullPolicy": "Never",
-            "command": ["sh", "-c", WRITER.replace("$(", "$$(")], "env": [{"name": "NAMESPACE", "value": self.namespace}],
+            "command": ["sh", "-c", WRITER.replace("$(", "$$(")],
+            "env": [{"name": "NAMESPACE", "value": self.namespace}],
             "volumeMounts": [{"name": "data", "mountPath": "/data"}],
         }
         pod = {
