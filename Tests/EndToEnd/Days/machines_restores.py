@@ -98,6 +98,11 @@ def rehearse(day: Operator) -> None:
     if day.has_rejoin and not (REHEARSAL in said and "REHEARSAL" in host.service.text):
         raise Violation("one history", f"the original serves, and the restore doesn't call itself a rehearsal: {said}")
     check_rehearsal(day, host, moment)
+    if day.chance(0.3):
+        day.count("a rehearsal reboots")
+        host.power_off()
+        day.boot(host)
+        check_rehearsal(day, host, moment)
     if host is not day.spare:
         day.down(host)
         day.type_rejoin(host)
