@@ -47,7 +47,7 @@ spec:
             matchLabels: {app: store}
       containers:
         - name: store
-          image: localhost/martlet/etcd:0.3
+          image: localhost/martlet/etcd:0.4
           command:
             - etcd
             - --name=$(POD)

@@ -148,7 +148,8 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
         .foreignCluster,
         "cluster ID mismatch: the caller is in cluster \(String(hello.cluster, radix: 16)), this "
           + "member in \(String(settings.cluster, radix: 16)); check --initial-cluster and "
-          + "--initial-cluster-token, or whether the data directory belongs to another cluster")
+          + "--initial-cluster-token, or whether the data directory belongs to another cluster. If this member should "
+          + "be in the other cluster, remove it there, and add it again with its data directory moved aside")
     }
     guard hello.to == settings.member else {
       throw PeerRefusal(

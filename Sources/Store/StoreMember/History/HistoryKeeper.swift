@@ -8,8 +8,10 @@ import Replica
 
 /// Carries out what a running member's `HistoryGuard` decides.
 actor HistoryKeeper {
-  /// The pause between two looks at the member's status. It doubles, since an id is mostly drawn right after a start.
-  private static let pause: ClosedRange<Duration> = .milliseconds(25) ... .seconds(4)
+  /// The pause between two looks at the member's status: while a new history waits for its id, and otherwise.
+  private static let pause: (eager: Duration, quiet: Duration) = (.milliseconds(50), .seconds(4))
+  /// A cluster of an earlier feature level gets no id, so the eager looks end.
+  private static let eagerTime: Duration = .seconds(60)
   /// How long a peer may take to answer. A stop of the member waits for that.
   private static let timeout: Duration = .seconds(2)
 
@@ -35,11 +37,11 @@ actor HistoryKeeper {
   /// Returns when it is cancelled, or has stopped the member.
   func run() async {
     let timer: Task<Void, any Error> = Task { [histories] in
-      var pause: Duration = Self.pause.lowerBound
+      let eagerEnd: ContinuousClock.Instant = .now + Self.eagerTime
       while true {
-        try await Task.sleep(for: pause)
+        let isEager: Bool = .now < eagerEnd && histories.with { $0.history.id == 0 }
         histories.wake()
-        pause = min(pause * 2, Self.pause.upperBound)
+        try await Task.sleep(for: isEager ? Self.pause.eager : Self.pause.quiet)
       }
     }
     defer {

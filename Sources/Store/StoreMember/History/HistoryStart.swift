@@ -158,7 +158,7 @@ struct HistoryStart {
   private func runsOriginal(of standing: MemberStanding, at url: String) async -> Bool {
     let other: MemberStanding? = await PeerInquiry.standing(
       at: url, showing: standing, security: repair.security, timeout: .seconds(1))
-    return other?.identity == standing.identity && other?.history.isSame(as: standing.history) == true
+    return other?.identity == standing.identity && other?.sharesHistory(with: standing) == true
   }
 
   private func warnOfMove(of member: NodeID, from url: String) {
