@@ -116,7 +116,8 @@ class StoreDay(Operator):
     def look(self, cluster: Cluster, since: float) -> object:
         """Returns true if all running members have served since then, a member with its advice, or false."""
         silent = [member for member in cluster.running if not member.has_served(since)]
-        is_overdue = time.monotonic() - since > READ_LOG_AFTER_SECONDS
+        # Both sides of a refused connection log it, so only a minority's warnings are taken for advice.
+        is_overdue = time.monotonic() - since > READ_LOG_AFTER_SECONDS and not cluster.is_majority(len(silent))
         for member in silent:
             if (member.exits or is_overdue) and (found := self.advice_of(member)):
                 return member, *found
@@ -143,9 +144,9 @@ class StoreDay(Operator):
         self.wait("no history", f"{cluster} has an id", lambda: all(map(has_id, cluster.running)), interval=0.3)
 
     def wait_for_advice(self, machine: Machine) -> str:
-        """Returns the messages in which a member that was left behind gives advice."""
-        _, words = self.wait("no advice", lambda: f"{machine} was left behind: {machine.last_messages()}",
-                             lambda: self.advice_of(machine))
+        """Returns the advice with which a member that was left behind exits."""
+        _, words = self.wait("no advice", lambda: f"{machine} was left behind, but runs: {machine.last_messages()}",
+                             lambda: machine.exits and self.advice_of(machine))
         return words.string
 
     def wait_for_report_of_split(self, machines: list[Machine]) -> None:
