@@ -249,7 +249,10 @@ def undelete(day: Operator) -> None:
     if not any(app.is_deleted for app in day.apps):
         delete_namespace(day)
     deleted = [app for app in day.apps if app.is_deleted]
-    for app in day.random.sample(deleted, min(2, len(deleted))):
+    # The oldest namespaces have had the most time for something else to happen to their volumes.
+    if day.chance(0.3):
+        day.random.shuffle(deleted)
+    for app in deleted[:2]:
         restores.undelete(day, app)
         day.check()
 
