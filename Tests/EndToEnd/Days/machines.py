@@ -49,7 +49,7 @@ def switch_off(day: Operator) -> None:
     day.stop(host, "power cut")
 
 
-@ACTIONS.add(weight=2, when=lambda day: day.absent or can_boot_spare(day))
+@ACTIONS.add(weight=6, when=lambda day: day.absent or can_boot_spare(day))
 def switch_on(day: Operator) -> None:
     if can_boot_spare(day):
         boot_spare(day)
