@@ -7,7 +7,6 @@ Docs/Internals/Testing/OperatorDays.md describes the checks.
 """
 
 import argparse
-import json
 import shutil
 import subprocess
 import sys
@@ -240,7 +239,7 @@ ACTIONS.add(weight=0.7, when=lambda day: day.has_rejoin)(restores.restore_by_mis
 
 @ACTIONS.add(when=live_apps)
 def delete_namespace(day: Operator) -> None:
-    restores.delete_namespace(day, day.pick(live_apps(day)))
+    restores.delete_and_tidy_up(day, day.pick(live_apps(day)))
 
 
 @ACTIONS.add(weight=1.5)
@@ -258,7 +257,8 @@ def undelete(day: Operator) -> None:
 
 
 def donors(day: Operator) -> list[App]:
-    return [app for app in day.apps if app.is_retained and app.volume.is_usable and not app.has_given_volume_away]
+    retained = [app for app in day.apps if app.is_retained and app.volume.is_usable]
+    return [app for app in retained if not (app.has_given_volume_away or app.is_volume_deleted)]
 
 
 @ACTIONS.add(when=donors)
@@ -269,15 +269,14 @@ def give_volume_away(day: Operator) -> None:
     day.recall([volume.host])
     if not donor.is_deleted:
         restores.delete_namespace(day, donor)
-    heir = App(f"app{next(day.numbers)}", True, volume, given=frozenset(volume.lines_on_disk()))
+    heir = App(f"app{next(day.numbers)}", True, volume, donor.storage_class, given=frozenset(volume.lines_on_disk()))
     volume.lines = set(heir.given)
     day.note(f"  {volume.name} goes from {donor.namespace} to {heir.namespace}")
-    patch = json.dumps({"spec": {"claimRef": None}})
-    day.until("the volume is free", lambda: day.serving[0].kubectl("patch", "pv", volume.name, "-p", patch))
+    restores.free_volume(day, volume)
     day.deploy(heir)
     if day.chance(0.5):
         day.check()
-        restores.delete_namespace(day, heir)
+        restores.delete_and_tidy_up(day, heir)
 
 
 @ACTIONS.add()

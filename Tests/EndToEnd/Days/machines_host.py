@@ -52,6 +52,7 @@ class DayHost(Host):
         self.joins = 0
         # The length of the service's output that the operator has acted on.
         self.read_up_to = 0
+        self.is_rejoining = False
         # Whether the operator's action has given the running service a reason to exit.
         self.may_stop = False
         self._mount()
@@ -92,7 +93,7 @@ class DayHost(Host):
         return outcome
 
     def start_service(self, command: list[str], with_flags: bool = True) -> Process:
-        self.read_up_to = 0
+        self.read_up_to, self.is_rejoining = 0, command[1] == "rejoin"
         self.service = self.machine.start([*command, *(self.usual_flags if with_flags else [])], "up")
         return self.service
 

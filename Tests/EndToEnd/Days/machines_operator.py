@@ -22,7 +22,7 @@ from frame import Actions, Day, Violation
 from harness import Failure, Site, scratch, wait_until
 from machines_clients import Client, Clients, Write
 from machines_host import DATA_DIR, DayHost, Role, Standing
-from machines_volumes import CLAIM, POD, RETAINING_CLASS, App, Volume, check_lines
+from machines_volumes import CLAIM, POD, App, Volume, check_lines, retaining_class
 
 T = TypeVar("T")
 # Advice that has to be followed more often on one machine within one action leads in a circle.
@@ -80,7 +80,6 @@ class Operator(Day):
             self.hosts.append(self.install(name, role))
             self.join(self.hosts[-1])
         self.wait_for(*self.hosts)
-        self.until("the class exists", lambda: self.api.apply(RETAINING_CLASS) or True)
         for host, is_retained in zip(self.random.sample(self.hosts, 4), [True, False] * 2, strict=True):
             self.deploy(App(f"app{next(self.numbers)}", is_retained), host)
         self.check()
@@ -186,7 +185,8 @@ class Operator(Day):
             raise Violation("one history", f"{host} says: {split[0]}")
         if status is None:
             # A worker that has lost its servers says so while it runs. The advice can be followed once they serve.
-            is_heeded = bool(self.serving) if host.role is Role.WORKER else not host.was_ready
+            # A server that waits repeats its advice, also after the operator has followed it.
+            is_heeded = bool(self.serving) if host.role is Role.WORKER else not (host.was_ready or host.is_rejoining)
             if not is_heeded or host.standing is Standing.SEPARATE:
                 return
             lines = text[host.read_up_to:text.rfind("\n") + 1]
@@ -346,6 +346,10 @@ class Operator(Day):
     def deploy(self, app: App, host: DayHost | None = None) -> None:
         host = host or self.pick([each for each in self.hosts if each.is_on])
         self.note(f"  {app.namespace} is deployed" + (", with a retained volume" if app.is_retained else ""))
+        if app.is_retained and not app.volume:
+            # In a class of its own, the claim can't take a volume that the operator has freed.
+            app.storage_class = f"retained-{app.namespace}-{len(self.diary)}"
+            self.until("the class exists", lambda: self.api.apply(retaining_class(app.storage_class)) or True)
 
         def apply() -> bool:
             shop.make_namespace(self.api, app.namespace)

@@ -13,7 +13,7 @@ from machines_advice import printed
 from machines_clients import kubeconfig_client
 from machines_host import DayHost, Role, Standing
 from machines_operator import Moment, Operator
-from machines_volumes import CLAIM, POD, App
+from machines_volumes import CLAIM, POD, App, Volume
 
 REHEARSAL = "This is a REHEARSAL"
 # PointInTime.md promises 5 seconds, and the test machines share busy processors.
@@ -282,6 +282,23 @@ def delete_namespace(day: Operator, app: App) -> None:
     app.witnesses = tuple((server, server.wipes) for server in day.serving)
 
 
+def free_volume(day: Operator, volume: Volume) -> None:
+    patch = '{"spec": {"claimRef": null}}'
+    day.until("the volume is free", lambda: day.serving[0].kubectl("patch", "pv", volume.name, "-p", patch))
+
+
+def delete_and_tidy_up(day: Operator, app: App) -> None:
+    """Deletes a namespace. A retained volume stays released, is offered to other claims, or loses its object."""
+    delete_namespace(day, app)
+    if app.is_retained:
+        way = day.pick(["stays", "is freed", "is deleted"], "the PersistentVolume")
+        if way == "is freed":
+            free_volume(day, app.volume)
+        elif way == "is deleted":
+            day.delete("PersistentVolume", app.volume.name)
+            app.is_volume_deleted = True
+
+
 def apply(day: Operator, manifests: str) -> None:
     (file := scratch() / "manifests.yaml").write_text(manifests)
     day.until("the manifests are applied", lambda: day.serving[0].kubectl("apply", "-f", str(file)))
@@ -321,7 +338,7 @@ def undelete(day: Operator, app: App) -> None:
     for command in re.findall(r"'kubectl (annotate pvc [^']+)'", notes):
         day.count("advice: give the claim an empty volume")
         day.until(f"'{command}' succeeds", lambda command=command: day.serving[0].kubectl(*command.split()))
-    app.is_deleted = False
+    app.is_deleted = app.is_volume_deleted = False
     if is_given_away:
         day.count("undelete after the volume was given away")
         app.volume, app.given = None, frozenset()

@@ -15,10 +15,6 @@ from machines_host import DayHost
 CLAIM = "data"
 POD = "writer-0"
 LEDGER = "ledger"
-RETAINING_CLASS = manifest(
-    "StorageClass", "retained", provisioner="martlet.io/local", reclaimPolicy="Retain",
-    volumeBindingMode="WaitForFirstConsumer",
-)
 WRITER = f"""trap 'exit 0' TERM
 read -r run </proc/sys/kernel/random/uuid
 httpd -p {images.PORT} -h /data
@@ -65,7 +61,10 @@ class App:
     is_retained: bool
     # The volume that the pod must have, or had before the deletion. With None, it must get an empty one.
     volume: Volume | None = None
+    storage_class: str = "local"
     is_deleted: bool = False
+    # Whether the operator has also deleted the retained PersistentVolume, which leaves its files.
+    is_volume_deleted: bool = False
     # Other namespaces' lines in a volume that the operator gave to this one.
     given: frozenset[str] = frozenset()
     # The disks, as hosts with their numbers of wipes, whose archives have seen the deletion.
@@ -77,7 +76,7 @@ class App:
 
     def claim(self) -> Object:
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
-        spec |= {"storageClassName": "retained"} if self.is_retained else {}
+        spec |= {"storageClassName": self.storage_class}
         spec |= {"volumeName": self.volume.name} if self.volume else {}
         return manifest("PersistentVolumeClaim", CLAIM, self.namespace, spec=spec)
 
@@ -107,6 +106,11 @@ class App:
         if foreign := sorted(line for line in lines - self.given if not line.startswith(f"{self.namespace} ")):
             raise Violation("no foreign files", f"{self.namespace} reads {len(foreign)} lines such as '{foreign[0]}'")
         return lines
+
+
+def retaining_class(name: str) -> Object:
+    fields = {"provisioner": "martlet.io/local", "reclaimPolicy": "Retain", "volumeBindingMode": "WaitForFirstConsumer"}
+    return manifest("StorageClass", name, **fields)
 
 
 def check_lines(volume: Volume, found: set[str], place: str) -> None:
