@@ -67,7 +67,8 @@ struct StatusCommand: AsyncParsableCommand {
     let (record, advice): (HistoryRecord?, HistoryAdvice) = (
       (try? HistoryPlan(directory: directory))?.record, HistoryAdvice(directory: directory)
     )
-    let claim: HistoryClaim = served ?? record?.claim ?? HistoryClaim()
+    // In a split, the kubeconfig's address may lead to the other side.
+    let claim: HistoryClaim = (record?.claim.isSplit == true ? nil : served) ?? record?.claim ?? HistoryClaim()
     let fault: (cause: String, remedy: String)? =
       record?.replacedBy.map(advice.stoodDown) ?? (claim.isSplit ? advice.split(claim) : nil)
     guard let text = fault ?? (claim.isRehearsal ? advice.rehearsal : nil) else { return }

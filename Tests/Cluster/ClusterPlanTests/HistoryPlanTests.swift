@@ -26,6 +26,11 @@ import Testing
     return HistoryPlan(record, storeCluster: claim.storeCluster, lastWrite: lastWrite)
   }
 
+  @Test func oneOfTwoRestoresThatStartTogetherWins() {
+    let twin = Self.claim(.replacement, "s", since: 1_000, after: ["o"])
+    #expect(twin.replaces(Self.restored) && !Self.restored.replaces(twin))
+  }
+
   /// A machine of the original that has served from 100 to `end` without a pause.
   func serving(until end: Int64) -> HistoryPlan {
     var plan = plan(Self.claim(.original, "o"))

@@ -72,7 +72,8 @@ public struct HistoryClaim: Codable, Equatable, Sendable {
   public func replaces(_ other: HistoryClaim) -> Bool {
     guard kind == .replacement || kind == .forced, !other.isRehearsal, !isSame(as: other), !other.descends(from: self)
     else { return false }
-    return descends(from: other) || since > other.since
+    // Restores that start within one second must agree on a winner too, or both would take the virtual IP.
+    return descends(from: other) || (since, id ?? "") > (other.since, other.id ?? "")
   }
 
   func hasOutlasted(_ other: HistoryClaim) -> Bool { other.id.map(outlasted.contains) ?? false }

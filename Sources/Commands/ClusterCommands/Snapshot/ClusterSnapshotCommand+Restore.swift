@@ -119,7 +119,7 @@ extension ClusterSnapshotCommand {
           let backup: ClusterBackup = try completed(read, in: scratch)
           if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
           let (revision, replaced, servers) = try await preview(backup, isRunning: isRunning, in: scratch)
-          restore.history = await intent.decide(backup, servers: servers, in: directory, isRunning: isRunning)
+          restore.history = try await intent.decide(backup, servers: servers, in: directory, isRunning: isRunning)
           guard !dryRun else { return printNow("Nothing was changed.") }
           // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
           let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]

@@ -22,9 +22,15 @@ struct RestoreIntent: ParsableArguments {
   /// - Parameter servers: the API servers that the backup's store names.
   func decide(
     _ backup: ClusterBackup, servers: [String], in directory: String, isRunning: Bool
-  ) async -> HistoryRecord {
+  ) async throws -> HistoryRecord {
     let original: OriginalCluster = OriginalCluster(backup, servers: servers, directory: directory)
     let answers: [ServerAnswer] = await original.ask(isRunningHere: isRunning)
+    // A rehearsal ends by rejoining the original, which must then have a quorum.
+    if rehearse, original.needsThisMachine, !answers.contains(where: \.isInUse) {
+      throw StartFailure(
+        "a rehearsal would displace the store in \(directory), and its cluster can't run without it; nothing was "
+          + "changed. Rehearse on a spare machine")
+    }
     let record: HistoryRecord = HistoryRecord(
       restoring: replace ? .forced : rehearse ? .rehearsal : nil,
       id: GoText.hexadecimal(UInt64.random(in: 1 ... .max), digits: 16), after: original.claims,
@@ -36,7 +42,9 @@ struct RestoreIntent: ParsableArguments {
       printNow(
         "This is a REHEARSAL\(finding). It takes no virtual IP, reaches no node of the original, and takes no backups. "
           + (rehearse ? "" : "To replace the cluster, stop its machines first, or give --replace."))
-    case .forced: printNow("This replaces the cluster\(finding). Its machines stand down once this one has started.")
+    case .forced:
+      let place: String = serving.isEmpty ? "" : ", which still serves at \(serving.joined(separator: ", "))"
+      printNow("This replaces the cluster\(place). Its machines stand down once this one has started.")
     case .replacement, .original:
       printNow("This replaces the cluster: no other machine of it answers with a quorum. Those that return stand down.")
     }
