@@ -10,7 +10,7 @@ public enum FormerPeers {
   /// Twice the longest pause between two of a peer's attempts to dial.
   private static let timeout: TimeAmount = Limits.longestRetry * 2
 
-  /// Listens at the member's peer addresses, and returns the first member that calls it by its ids; nil if none does in
+  /// Listens at the member's peer addresses, and returns the first member that calls it as a peer; nil if none does in
   /// time. An address that can't be bound is left out: the member reports that when it starts.
   public static func awaitCall(_ settings: PeerNetwork.Settings) async -> (id: NodeID, urls: [String])? {
     let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
@@ -52,11 +52,17 @@ private final class HelloReader: ChannelInboundHandler {
     received.writeImmutableBuffer(unwrapInboundIn(data))
     do {
       guard let hello = try PeerHello.read(from: &received) else { return }
-      // Flags that were changed since the founding give another cluster id.
-      let isFormerPeer: Bool = hello.cluster == settings.cluster || hello.standing?.knowsPeerStarted == true
-      if isFormerPeer, hello.to == settings.member { call.succeed(hello) }
+      if isFormerPeer(hello) { call.succeed(hello) }
     } catch {}
     context.close(promise: nil)
+  }
+
+  /// The flags may give other ids than the member had, if it was moved or replaced since, or the flags were changed.
+  private func isFormerPeer(_ hello: PeerHello) -> Bool {
+    guard let standing = hello.standing, standing.knowsPeerStarted else {
+      return hello.cluster == settings.cluster && hello.to == settings.member
+    }
+    return hello.to == settings.member || settings.roster.members.contains { $0.peerURLs.contains(standing.peerURL) }
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }

@@ -74,7 +74,7 @@ struct StoreOrigin: Sendable {
     guard origin.members.count == 1, !Supervision.isSupervised else { return }
     var settings: PeerNetwork.Settings = PeerNetwork.Settings(
       cluster: origin.identity.cluster, member: origin.identity.member,
-      listen: configuration.listenPeers.map { ($0.host, $0.port) }, roster: ClusterRoster(members: []),
+      listen: configuration.listenPeers.map { ($0.host, $0.port) }, roster: ClusterRoster(members: origin.members),
       security: security)
     settings.admission = admission
     guard let (peer, urls) = await FormerPeers.awaitCall(settings) else { return }

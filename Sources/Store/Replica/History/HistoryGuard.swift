@@ -260,7 +260,7 @@ public struct HistoryGuard: Sendable {
       if isMajority(foreignMembers) {
         verdict = .outnumbered(by: history.id != 0 && other?.history.id != 0 ? other?.history : nil)
       }
-    } else if let other, meeting.isAddressed, contradictsFounding(other) {
+    } else if let other, meeting.isAddressed || listsThisAddress(other), contradictsFounding(other) {
       verdict = hasHadPeers ? .wiped : .foundedAgain(beside: other.history)
     }
     return .refused(reason)
@@ -272,6 +272,13 @@ public struct HistoryGuard: Sendable {
     else { return }
     warnings.append(
       ReplicaWarning("the cluster has split, and the two sides exchange nothing: {reason}", ["reason": reason]))
+  }
+
+  /// Whether a cluster with this one's id has a member at this member's URL. A founder that was replaced has a new id
+  /// there.
+  private func listsThisAddress(_ other: MemberStanding) -> Bool {
+    other.identity.cluster == identity.cluster
+      && members.contains { $0.id == identity.member && $0.peerURLs.contains(other.peerURL) }
   }
 
   private func contradictsFounding(_ other: MemberStanding) -> Bool {
