@@ -170,7 +170,8 @@ struct StoreOrigin: Sendable {
       guard let entry = named.first(where: { matched[$0.name] == nil && Endpoint.areEquivalent($0.urls, urls) }) else {
         throw StartFailure(
           "cannot join the cluster: its member \(member.id) has the peer URLs "
-            + "\(member.peerURLs.joined(separator: ",")), which --initial-cluster does not name")
+            + "\(member.peerURLs.joined(separator: ",")), which --initial-cluster does not name. Give the list that "
+            + "'etcdctl member add' printed; if this member has lost its data, remove the member and add it again")
       }
       matched[entry.name] = member
     }

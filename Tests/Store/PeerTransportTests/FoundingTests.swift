@@ -59,4 +59,13 @@ import Testing
       #expect(try PeerAnswer.read(bytes, to: hello) == nil)
     }
   }
+
+  @Test func manyHandshakesTakeNoMoreStack() {
+    let histories = PeerHistories(
+      HistoryGuard(
+        ClusterIdentity(cluster: 7, member: NodeID(1)), history: ClusterHistory(.founding), members: [],
+        hasEmptyLog: false, process: 1, electionTimeout: .seconds(1)))
+    histories.observe { ReplicaStatus() }
+    #expect((0..<20_000).allSatisfy { _ in histories.with { $0.isOpen } })
+  }
 }

@@ -1,4 +1,5 @@
 import Logging
+import PeerTransport
 import Persistence
 import Primitives
 import Replica
@@ -26,7 +27,9 @@ extension SelfRepair {
       // vote without one is a risk that an operator has taken by putting a copy in place, so that must be certain.
       guard !hasPeers || origin == .copy else { return false }
       // The peers are asked only once, because they may all be such copies.
-      if hasPeers, refusal == nil, let barrier = try? await barrier(from: peerURLs, isRepeated: false) {
+      if hasPeers, refusal == nil, await !hasRunningOriginal(),
+        let barrier = try? await barrier(from: peerURLs, isRepeated: false)
+      {
         log.warning("the files look like a copy of a running member, so the running majority replaces them")
         try putAside(nil, as: .damaged, until: barrier)
         return true
@@ -41,5 +44,13 @@ extension SelfRepair {
     if remains.verdict == .complete { try? history.record(damage) }
     log.info("rebuilt the log; its old segments are in {kept}", metadata: ["kept": "\(kept)"])
     return true
+  }
+
+  /// Whether the files' member runs at another address. The copy then keeps its data, for `--force-new-cluster`.
+  private func hasRunningOriginal() async -> Bool {
+    guard let own = ownMember(among: files.lastPosition?.members ?? []), let url = own.peerURLs.first,
+      Set(own.peerURLs).isDisjoint(with: configuration.ownPeerURLs)
+    else { return false }
+    return await PeerInquiry.logEnd(at: url, security: security).map { $0.identity == files.owner } ?? false
   }
 }
