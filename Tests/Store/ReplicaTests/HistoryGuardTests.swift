@@ -70,6 +70,11 @@ import Testing
     }
   }
 
+  @Test(arguments: [0xA, 0xB] as [UInt64]) func aRestoredFounderFitsOnlyARestoreOfItsParent(parent: UInt64) {
+    var member = Member(ClusterHistory(.restore, ancestors: [0xA]))
+    #expect((member.meet(2, ClusterHistory(.restore, id: 0xC, ancestors: [parent])) == .admitted) == (parent == 0xA))
+  }
+
   @Test func aServingPeerKeepsAReturningMember() {
     var member = Member()
     member.meet(3, fork())

@@ -59,6 +59,7 @@ public struct MemberStanding: Sendable, Equatable {
     guard identity.cluster == other.identity.cluster, !excludes(other), !other.excludes(self) else { return false }
     if history.id != 0, other.history.id != 0 { return history.isSame(as: other.history) }
     if history.descends(from: other.history) || other.history.descends(from: history) { return false }
+    if let parent = history.ancestors.first, other.history.ancestors.first ?? parent != parent { return false }
     return history.cause == other.history.cause || history.cause == .unknown || other.history.cause == .unknown
   }
 
