@@ -60,10 +60,11 @@ extension StoreConformance {
       let data = cluster.dataDirectory(of: 0)
       let segment = "\(data)/wal/0000000000000001.wal"
       let handle = try #require(FileHandle(forUpdatingAtPath: segment))
-      try handle.seek(toOffset: 6_000)
-      let byte = try #require(try handle.read(upToCount: 1)?.first)
-      try handle.seek(toOffset: 6_000)
-      try handle.write(contentsOf: Data([byte ^ 1]))
+      // The member's own entries lie between the puts, wherever its ticks fall.
+      let place = try #require(FileManager.default.contents(atPath: segment)?.firstRange(of: Data("k14".utf8)))
+        .lowerBound
+      try handle.seek(toOffset: UInt64(place))
+      try handle.write(contentsOf: Data("j".utf8))
       try handle.close()
       let verified = try util(["verify", "--data-dir", data, "-w", "json"])
       #expect(verified.status == 1)
@@ -72,7 +73,7 @@ extension StoreConformance {
       let problem = try JSONSerialization.jsonObject(with: Data(first.utf8)) as? [String: Any]
       #expect(problem?["file"] as? String == segment)
       let offset = try #require(problem?["offset"] as? Int)
-      #expect(offset <= 6_000 && offset > 5_000)
+      #expect(offset <= place && offset > place - 1_000)
       let log = try util(["dump-log", "--data-dir", data, "--type", "put"])
       #expect(log.status == 1)
       #expect(log.output.contains("\"k29\"") && log.output.split(separator: "\n").count == 29)
