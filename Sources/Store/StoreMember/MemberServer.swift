@@ -126,7 +126,8 @@ public struct MemberServer {
     let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
     let histories: PeerHistories = PeerHistories(
       HistoryGuard(
-        identity, history: clusterHistory, members: recovered.newestMembers, hasEmptyLog: recovered.hasEmptyLog,
+        identity, history: clusterHistory, members: recovered.newestMembers(on: disk),
+        hasEmptyLog: recovered.hasEmptyLog,
         hasHadPeers: recovered.hasHadPeers, process: .random(in: 1 ... .max),
         electionTimeout: configuration.replica.electionTimeout))
     peerSettings.histories = histories

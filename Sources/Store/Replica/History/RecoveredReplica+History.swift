@@ -42,7 +42,7 @@ extension RecoveredReplica {
   public func loss(in history: ClusterHistory, isSalvaged: Bool, disk: ReplicaDisk) -> Loss? {
     guard !isRepairing else { return nil }
     let (own, logged): (NodeID, (cluster: ClusterState, membership: Membership)) = (disk.identity.member, state())
-    let later: ClusterPosition? = lastPosition(on: disk).flatMap { $0.index > wal.lastIndex ? $0 : nil }
+    let later: ClusterPosition? = positionBeyondLog(on: disk)
     let peers: [ClusterMember] = (later?.members ?? logged.cluster.members).filter {
       $0.id != own && !history.leftBehind.contains($0.id)
     }
@@ -53,7 +53,7 @@ extension RecoveredReplica {
   /// The other members that the log or the saved member list names, except those left behind earlier. Blocks.
   public func peers(in history: ClusterHistory, disk: ReplicaDisk) -> [ClusterMember] {
     let logged: [ClusterMember] = state().cluster.members
-    let later: [ClusterMember] = lastPosition(on: disk).flatMap { $0.index > wal.lastIndex ? $0.members : nil } ?? []
+    let later: [ClusterMember] = positionBeyondLog(on: disk)?.members ?? []
     return (later + logged.filter { member in !later.contains { $0.id == member.id } }).filter {
       $0.id != disk.identity.member && !history.leftBehind.contains($0.id)
     }
@@ -76,8 +76,13 @@ extension RecoveredReplica {
     return (history, try standAlone(disk.identity, history: id, disk: disk))
   }
 
-  /// The members at the end of the log. Unlike `roster`, this has none that the log removes.
-  public var newestMembers: [ClusterMember] { state().cluster.members }
+  /// The members at the end of the log, or those that the member saved later if the log has lost entries. Unlike
+  /// `roster`, this has none that the log removes. Blocks.
+  public func newestMembers(on disk: ReplicaDisk) -> [ClusterMember] {
+    // A forced member has left behind what it saved before.
+    let logged: [ClusterMember] = state().cluster.members
+    return logged.count == 1 ? logged : positionBeyondLog(on: disk)?.members ?? logged
+  }
 
   /// Whether the cluster has removed a member.
   public var hasHadPeers: Bool { !state().cluster.removed.isEmpty }
@@ -98,6 +103,10 @@ extension RecoveredReplica {
       }
     }
     return (known, membership)
+  }
+
+  private func positionBeyondLog(on disk: ReplicaDisk) -> ClusterPosition? {
+    lastPosition(on: disk).flatMap { $0.index > wal.lastIndex ? $0 : nil }
   }
 
   private func lastPosition(on disk: ReplicaDisk) -> ClusterPosition? {

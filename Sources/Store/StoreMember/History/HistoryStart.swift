@@ -48,7 +48,7 @@ struct HistoryStart {
       return try await fork(&recovered, from: standing, by: .salvage, peers, disk)
     } else if let loss {
       if try await rejoin(peers, as: standing, mustWait: loss == .forgotPeers, disk) { return nil }
-    } else if let url = formerURL(of: identity.member, in: recovered) {
+    } else if let url = formerURL(of: identity.member, among: recovered.newestMembers(on: disk)) {
       if await runsOriginal(of: standing, at: url) {
         guard peers.isEmpty else { throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url)) }
         return try await fork(&recovered, from: standing, by: .copy, peers, disk)
@@ -149,8 +149,8 @@ struct HistoryStart {
   }
 
   /// The member's URL in its log, if its flags have another.
-  private func formerURL(of member: NodeID, in recovered: RecoveredReplica) -> String? {
-    recovered.newestMembers.first { $0.id == member && Set($0.peerURLs).isDisjoint(with: configuration.ownPeerURLs) }?
+  private func formerURL(of member: NodeID, among members: [ClusterMember]) -> String? {
+    members.first { $0.id == member && Set($0.peerURLs).isDisjoint(with: configuration.ownPeerURLs) }?
       .peerURLs.first
   }
 

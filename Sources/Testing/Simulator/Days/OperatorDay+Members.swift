@@ -45,7 +45,7 @@ extension OperatorDay {
         identity: data.identity, settings: settings, recovered: recovered, now: now, sequenceBase: nextNumber() << 32,
         random: random.split()),
       historyGuard: HistoryGuard(
-        data.identity, history: history, members: recovered.newestMembers, hasEmptyLog: recovered.hasEmptyLog,
+        data.identity, history: history, members: recovered.newestMembers(on: disk), hasEmptyLog: recovered.hasEmptyLog,
         hasHadPeers: recovered.hasHadPeers, process: nextNumber(), electionTimeout: settings.electionTimeout),
       disk: disk,
       mark: try FoundingMark.read(from: Self.directory, member: data.identity.member, on: data.disk),
