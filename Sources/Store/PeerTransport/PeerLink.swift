@@ -256,10 +256,11 @@ final class PeerLink: @unchecked Sendable {
   }
 
   private func meet(_ answer: PeerAnswer) -> HistoryGuard.Admission {
-    let meeting: HistoryGuard.Meeting = HistoryGuard.Meeting(
+    var meeting: HistoryGuard.Meeting = HistoryGuard.Meeting(
       peer: id, standing: answer.standing, isDialled: true,
       isAddressed: answer.code != .foreignCluster && answer.code != .wrongMember,
       isFoundedOtherwise: answer.code == .foreignFounding)
+    meeting.isAtListedAddress = directory.urls(of: id).compactMap(PeerAddress.init).contains(address)
     return settings.histories?.meet(meeting) ?? .admitted
   }
 

@@ -35,6 +35,8 @@ public struct HistoryGuard: Sendable {
     /// Nil for a peer of an earlier release.
     public var standing: MemberStanding?
     public var isDialled: Bool
+    /// False for an address that a caller once gave, and that the member list lacks. Anybody may be there by now.
+    public var isAtListedAddress: Bool = true
     /// Whether the hello had the id of the member that it reached. Without a standing, it must have had the cluster's
     /// too.
     public var isAddressed: Bool
@@ -249,7 +251,7 @@ public struct HistoryGuard: Sendable {
     let reason: String =
       "member \(identity.member) is in \(history), and its peer \(other?.identity.member ?? meeting.peer) in "
       + (other.map { "\($0.history)" } ?? "another history")
-    let isListed: Bool = members.contains { $0.id == meeting.peer }
+    let isListed: Bool = meeting.isAtListedAddress && members.contains { $0.id == meeting.peer }
     if isRelated, isListed || !meeting.isDialled { report(meeting.peer, reason) }
     if meeting.isDialled {
       guard isListed else { return .refused(reason) }

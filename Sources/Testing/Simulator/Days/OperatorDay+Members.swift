@@ -159,10 +159,11 @@ extension OperatorDay {
       HistoryGuard.Meeting(
         peer: own.member, standing: caller.historyGuard.standing(for: peer), isDialled: false, isAddressed: isAddressed,
         isFoundedOtherwise: isFoundedOtherwise))
-    let answer: HistoryGuard.Admission = caller.historyGuard.meet(
-      HistoryGuard.Meeting(
-        peer: peer, standing: called.historyGuard.standing(for: own.member), isDialled: true, isAddressed: isAddressed,
-        isFoundedOtherwise: isFoundedOtherwise))
+    var meeting: HistoryGuard.Meeting = HistoryGuard.Meeting(
+      peer: peer, standing: called.historyGuard.standing(for: own.member), isDialled: true, isAddressed: isAddressed,
+      isFoundedOtherwise: isFoundedOtherwise)
+    meeting.isAtListedAddress = caller.roster.members.contains { $0.id == peer && $0.peerURLs == [target.url] }
+    let answer: HistoryGuard.Admission = caller.historyGuard.meet(meeting)
     let isRemoved: Bool = called.roster.removed.contains(own.member)
     guard isAddressed, admission == .admitted, answer == .admitted, !isRemoved else {
       caller.historyGuard.connectionEnded(to: peer)
