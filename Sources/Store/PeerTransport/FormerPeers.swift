@@ -59,10 +59,9 @@ private final class HelloReader: ChannelInboundHandler {
 
   /// The flags may give other ids than the member had, if it was moved or replaced since, or the flags were changed.
   private func isFormerPeer(_ hello: PeerHello) -> Bool {
-    guard let standing = hello.standing, standing.knowsPeerStarted else {
-      return hello.cluster == settings.cluster && hello.to == settings.member
-    }
-    return hello.to == settings.member || settings.roster.members.contains { $0.peerURLs.contains(standing.peerURL) }
+    if settings.roster.members.contains(where: { $0.peerURLs.contains(hello.standing?.peerURL ?? "") }) { return true }
+    return hello.to == settings.member
+      && (hello.cluster == settings.cluster || hello.standing?.knowsPeerStarted == true)
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
