@@ -77,11 +77,10 @@ public struct MemberServer {
     let storeGuard = StoreGuard(configuration.security, log: log)
     let historyStart: HistoryStart = HistoryStart(repair)
     try historyStart.checkStandDown()
-    let identity: ClusterIdentity
-    let disk: ReplicaDisk
-    let clusterHistory: ClusterHistory
+    let (historyGuard, disk): (HistoryGuard, ReplicaDisk)
     var recovered: RecoveredReplica
-    (identity, clusterHistory, recovered, disk) = try await recover(historyStart, admission: storeGuard?.peerAdmission)
+    (historyGuard, recovered, disk) = try await recover(historyStart, admission: storeGuard?.peerAdmission)
+    let (identity, clusterHistory): (ClusterIdentity, ClusterHistory) = (disk.identity, historyGuard.history)
     configuration.replica.historyID = clusterHistory.id == 0 ? .random(in: 1 ... .max) : clusterHistory.id
     let history: RepairHistory = repair.history
     disk.onDamage = { [log] in
@@ -124,12 +123,7 @@ public struct MemberServer {
       peerSettings.hints[identity.member] = configuration.ownPeerURLs.first
     }
     let failed = AsyncStream.makeStream(of: ReplicaFailure.self, bufferingPolicy: .bufferingOldest(1))
-    let histories: PeerHistories = PeerHistories(
-      HistoryGuard(
-        identity, history: clusterHistory, members: recovered.newestMembers(on: disk),
-        hasEmptyLog: recovered.hasEmptyLog,
-        hasHadPeers: recovered.hasHadPeers, process: .random(in: 1 ... .max),
-        electionTimeout: configuration.replica.electionTimeout))
+    let histories: PeerHistories = PeerHistories(historyGuard)
     peerSettings.histories = histories
     let network = PeerNetwork(
       settings: peerSettings, eventLoop: threads.peerLoops == 0 ? group.next() : nil, threads: threads.peerLoops,
@@ -312,7 +306,7 @@ public struct MemberServer {
 
   /// Opens the member's files, after a repair if they need one, and settles their history.
   private func recover(_ start: HistoryStart, admission: PeerNetwork.Admission?) async throws -> (
-    ClusterIdentity, ClusterHistory, RecoveredReplica, ReplicaDisk
+    HistoryGuard, RecoveredReplica, ReplicaDisk
   ) {
     let isOriginal: Bool = LogFingerprint(directory: start.repair.files.log).origin == .original
     while true {
@@ -324,8 +318,8 @@ public struct MemberServer {
         return (origin, try open(origin))
       }
       try check(recovered, of: origin.identity.member)
-      if let history = try await start.settle(&recovered, of: origin.identity, isOriginal: isOriginal, disk: disk) {
-        return (origin.identity, history, recovered, disk)
+      if let historyGuard = try await start.settle(&recovered, isOriginal: isOriginal, disk: disk) {
+        return (historyGuard, recovered, disk)
       }
     }
   }

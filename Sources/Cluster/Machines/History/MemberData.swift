@@ -41,10 +41,7 @@ public struct MemberData: Sendable {
   /// Undoes the members' own standing down, and keeps them from giving way to the history `successor`.
   public func reinstate(despite successor: String?) throws {
     for member in files {
-      if let id = successor.flatMap({ UInt64($0, radix: 16) }), var saved = try member.load() {
-        saved.history.outlive(id)
-        try member.save(saved.history, of: saved.identity)
-      }
+      if let id = successor.flatMap({ UInt64($0, radix: 16) }) { try member.outlive(id) }
       // A member that has lost its votes must stay down.
       if try member.standDown()?.successor != 0 { try member.reinstate() }
     }

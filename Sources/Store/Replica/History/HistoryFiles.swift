@@ -13,8 +13,7 @@ public struct HistoryFiles: Sendable {
   public static let standDownName: String = "stood-down"
   private static let historyName: String = "history"
   private static let salvageName: String = "salvaged"
-  private static let magic: [UInt8] = Array("MHIS".utf8)
-  private static let version: UInt32 = 1
+  private static let layout: ChecksummedRecord = ChecksummedRecord(magic: "MHIS", version: 1)
   /// Several times the size of a history with full lists.
   private static let largestFile: Int = 16 << 10
 
@@ -45,29 +44,35 @@ public struct HistoryFiles: Sendable {
   /// The saved history and its member; nil if only an earlier release has run here.
   public func load() throws(PersistenceError) -> (identity: ClusterIdentity, history: ClusterHistory)? {
     guard let bytes = try read(Self.historyName) else { return nil }
-    let checksum: UInt32 = CRC32C.checksum(bytes.dropLast(4))
-    guard bytes.starts(with: Self.magic),
-      withUnsafeBytes(of: checksum.littleEndian, { $0.elementsEqual(bytes.suffix(4)) }),
-      let content = try? bytes.dropFirst(Self.magic.count).dropLast(4).withUnsafeBytes(Self.decode)
-    else { throw PersistenceError(.corrupt, "the file is damaged", path: "\(directory)/\(Self.historyName)") }
+    let content: (identity: ClusterIdentity, history: ClusterHistory)? = Self.layout.decode(bytes) { reader in
+      let identity: ClusterIdentity = ClusterIdentity(cluster: try reader.read(), member: NodeID(try reader.read()))
+      return (identity, try ClusterHistory(from: &reader))
+    }
+    guard let content else {
+      throw PersistenceError(.corrupt, "the file is damaged", path: "\(directory)/\(Self.historyName)")
+    }
     return content
   }
 
-  private static func decode(_ fields: UnsafeRawBufferPointer) throws -> (ClusterIdentity, ClusterHistory)? {
-    var reader: ByteReader = ByteReader(fields)
-    guard try reader.read(UInt32.self) == version else { return nil }
-    let identity: ClusterIdentity = ClusterIdentity(cluster: try reader.read(), member: NodeID(try reader.read()))
-    return (identity, try ClusterHistory(from: &reader))
+  /// The saved history, unless it is left from another member.
+  public func load(of identity: ClusterIdentity) throws(PersistenceError) -> ClusterHistory? {
+    try load().flatMap { $0.identity == identity ? $0.history : nil }
   }
 
   public func save(_ history: ClusterHistory, of identity: ClusterIdentity) throws(PersistenceError) {
-    var bytes: [UInt8] = Self.magic
-    bytes.append(littleEndian: Self.version)
-    bytes.append(littleEndian: identity.cluster)
-    bytes.append(littleEndian: identity.member.rawValue)
-    history.encode(into: &bytes)
-    bytes.append(littleEndian: CRC32C.checksum(bytes))
+    let bytes: [UInt8] = Self.layout.encode { bytes in
+      bytes.append(littleEndian: identity.cluster)
+      bytes.append(littleEndian: identity.member.rawValue)
+      history.encode(into: &bytes)
+    }
     try fileSystem.replace(Self.historyName, in: directory, with: bytes)
+  }
+
+  /// Keeps a stopped member from ever giving way to the history `successor`.
+  public func outlive(_ successor: UInt64) throws(PersistenceError) {
+    guard var saved = try load() else { return }
+    saved.history.outlive(successor)
+    try save(saved.history, of: saved.identity)
   }
 
   // MARK: Standing down
@@ -90,10 +95,7 @@ public struct HistoryFiles: Sendable {
   @discardableResult
   public func reinstate() throws(PersistenceError) -> Bool {
     guard let mark = try standDown() else { return false }
-    if var saved = try load() {
-      saved.history.outlive(mark.successor)
-      try save(saved.history, of: saved.identity)
-    }
+    try outlive(mark.successor)
     try remove(Self.standDownName)
     return true
   }

@@ -38,8 +38,7 @@ public struct ClusterPosition: Sendable, Equatable {
   /// The path on the peer port that accepts barrier requests.
   public static let barrierPath: String = "/martlet/barrier"
 
-  private static let magic: [UInt8] = Array("MPOS".utf8)
-  private static let version: UInt32 = 1
+  private static let layout: ChecksummedRecord = ChecksummedRecord(magic: "MPOS", version: 1)
   /// Room for far more members than a cluster has.
   private static let largestFile: Int = 1 << 20
 
@@ -60,29 +59,21 @@ public struct ClusterPosition: Sendable, Equatable {
   }
 
   public func encoded() -> [UInt8] {
-    var bytes: [UInt8] = Self.magic
-    bytes.append(littleEndian: Self.version)
-    for number in [identity.cluster, identity.member.rawValue, index.rawValue, term.rawValue] {
-      bytes.append(littleEndian: number)
+    Self.layout.encode { bytes in
+      for number in [identity.cluster, identity.member.rawValue, index.rawValue, term.rawValue] {
+        bytes.append(littleEndian: number)
+      }
+      bytes += ClusterRoster(members: members).encode()
     }
-    bytes += ClusterRoster(members: members).encode()
-    bytes.append(littleEndian: CRC32C.checksum(bytes))
-    return bytes
   }
 
   /// Nil for bytes that are damaged, or of another format.
   public init?(decoding bytes: [UInt8]) {
-    let checksum: UInt32 = CRC32C.checksum(bytes.dropLast(4))
-    guard bytes.starts(with: Self.magic),
-      withUnsafeBytes(of: checksum.littleEndian, { $0.elementsEqual(bytes.suffix(4)) }),
-      let position = try? bytes.dropFirst(Self.magic.count).dropLast(4).withUnsafeBytes({ try Self(fields: $0) })
-    else { return nil }
+    guard let position = Self.layout.decode(bytes, { try Self(from: &$0) }) else { return nil }
     self = position
   }
 
-  private init?(fields: UnsafeRawBufferPointer) throws {
-    var reader: ByteReader = ByteReader(fields)
-    guard try reader.read(UInt32.self) == Self.version else { return nil }
+  private init(from reader: inout ByteReader) throws {
     identity = ClusterIdentity(cluster: try reader.read(), member: NodeID(try reader.read()))
     index = LogIndex(try reader.read())
     term = Term(try reader.read())

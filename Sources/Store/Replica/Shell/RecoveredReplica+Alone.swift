@@ -20,22 +20,13 @@ import Raft
 // `ClusterHistory` begins.
 
 extension RecoveredReplica {
-  func checkIsWhole() throws {
-    guard wal.lastIndex >= raftStart.repairIndex else {
-      throw ReplicaFailure("its repair is unfinished, so it lacks acknowledged writes; choose another member")
-    }
-  }
-
   /// Makes this member the only one of its cluster. Blocks.
   ///
-  /// - Parameter history: the id of the history that begins. With zero, a member that is alone already stays as it is.
+  /// - Parameter history: the id of the history that begins.
   /// - Returns: the members that were removed.
   /// - Throws: `PersistenceError` where the log can't be written.
-  public mutating func standAlone(_ identity: ClusterIdentity, history: UInt64 = 0, disk: ReplicaDisk) throws
-    -> [ClusterMember]
-  {
-    try checkIsWhole()
-    guard history != 0 || !isAlone(identity.member) else { return [] }
+  mutating func standAlone(in history: UInt64, disk: ReplicaDisk) throws -> [ClusterMember] {
+    let identity: ClusterIdentity = disk.identity
     let known: ClusterState = state().cluster
     let alone = Membership(voters: [identity.member])
     let others = known.members.filter { $0.id != identity.member }

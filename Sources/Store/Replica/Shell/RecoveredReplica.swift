@@ -50,6 +50,18 @@ public struct RecoveredReplica {
       members: known.members + missing, removed: cluster.removed, level: cluster.level)
   }
 
+  /// The members as the snapshot and the log through `last` name them, committed or not. O(entries).
+  func state(through last: LogIndex = LogIndex(.max)) -> (cluster: ClusterState, membership: Membership) {
+    var (known, membership): (ClusterState, Membership) = (cluster, raftStart.snapshot.membership)
+    for entry in raftStart.entries where entry.index <= last {
+      if let command = ClusterCommand.carried(by: entry) { known.apply(command) }
+      if entry.kind == .membership, let change = try? MembershipEntry.decode(entry.payload) {
+        membership = change.membership
+      }
+    }
+    return (known, membership)
+  }
+
   /// Whose data a directory holds; nil where there is none. Blocks.
   ///
   /// - Throws: `PersistenceError` for files that can't be read, and where a member has run whose log is gone.

@@ -11,7 +11,7 @@ import Synchronization
 public final class ReplicaDisk: @unchecked Sendable {
   // `catalog` and `receiver` are touched by snapshot tasks only, which one thread performs in order.
   let fileSystem: any FileSystem
-  let identity: ClusterIdentity
+  public let identity: ClusterIdentity
   let directory: String
   private let logDirectory: String
   private var catalog: SnapshotCatalog

@@ -6,7 +6,7 @@ import Primitives
 import Replica
 import SnapshotStorage
 
-/// Decides in which history a member starts: see `ClusterHistory`.
+/// Carries out a member's `HistoryStartPlan`.
 struct HistoryStart {
   /// How long a start waits for peers that it can do without.
   private static let timeout: Duration = .seconds(2)
@@ -27,44 +27,41 @@ struct HistoryStart {
     throw StartFailure(HistoryAdvice(configuration).stoodDown(because: mark.reason))
   }
 
-  /// Returns the history, which is then saved; nil if the member's files were put aside, and must be opened again.
+  /// Returns the member's guard, whose history is then saved; nil if the member's files were put aside, and must be
+  /// opened again.
   ///
   /// - Parameter isOriginal: whether the files are known to be no copy.
-  func settle(_ recovered: inout RecoveredReplica, of identity: ClusterIdentity, isOriginal: Bool, disk: ReplicaDisk)
-    async throws -> ClusterHistory?
-  {
+  func settle(_ recovered: inout RecoveredReplica, isOriginal: Bool, disk: ReplicaDisk) async throws -> HistoryGuard? {
+    let identity: ClusterIdentity = disk.identity
     let saved: ClusterHistory? = try savedHistory(of: identity)
-    let history: ClusterHistory = recovered.history(
-      saved: saved, drawn: .random(in: 1 ... .max), disk: disk)
+    var plan: HistoryStartPlan = try HistoryStartPlan(
+      recovered, disk: disk, saved: saved, drawn: .random(in: 1 ... .max), ownPeerURLs: configuration.ownPeerURLs,
+      isForced: configuration.forcesNewCluster, isOriginal: isOriginal)
+    var history: ClusterHistory = plan.history
     let standing: MemberStanding = MemberStanding(identity, history: history)
-    let peers: [ClusterMember] = recovered.peers(in: history, disk: disk)
-    let loss: RecoveredReplica.Loss? = recovered.loss(in: history, isSalvaged: try files.isSalvaged(), disk: disk)
-    if configuration.forcesNewCluster, !recovered.isNew {
-      // A flag that was left in place must not begin a history at every start.
-      let isSettled: Bool =
-        try isOriginal && loss == nil && recovered.isAlone(identity.member) && files.standDown() == nil
-      if !isSettled { return try await fork(&recovered, from: standing, by: .forceNewCluster, peers, disk) }
-    } else if loss == .alone {
-      return try await fork(&recovered, from: standing, by: .salvage, peers, disk)
-    } else if let loss {
-      if try await rejoin(peers, as: standing, mustWait: loss == .forgotPeers, disk) { return nil }
-    } else if let url = formerURL(of: identity.member, among: recovered.newestMembers(on: disk)) {
-      if await runsOriginal(of: standing, at: url) {
-        guard peers.isEmpty else { throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url)) }
-        return try await fork(&recovered, from: standing, by: .copy, peers, disk)
+    switch plan.step {
+    case .proceed: break
+    case .fork(let cause): history = try await fork(&recovered, &plan, by: cause, disk)
+    case .rejoin(let mustWait): if try await rejoin(plan.peers, as: standing, mustWait: mustWait, disk) { return nil }
+    case .lookForOriginal(let url):
+      if await repair.runsOriginal(of: standing, at: url) {
+        guard plan.peers.isEmpty else {
+          throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url))
+        }
+        history = try await fork(&recovered, &plan, by: .copy, disk)
+      } else if !plan.peers.isEmpty, !Supervision.isSupervised {
+        warnOfMove(of: identity.member, from: url)
       }
-      if !peers.isEmpty, !Supervision.isSupervised { warnOfMove(of: identity.member, from: url) }
     }
     // A full disk must not keep a member from starting, and `HistoryKeeper` tries again.
     if history != saved { try? files.save(history, of: identity) }
-    return history
+    return plan.makeGuard(
+      in: history, process: .random(in: 1 ... .max), electionTimeout: configuration.replica.electionTimeout)
   }
 
   /// The log has the id too, and the peers have the rest, so damage to the file loses nothing.
   private func savedHistory(of identity: ClusterIdentity) throws -> ClusterHistory? {
-    do {
-      return try files.load().flatMap { $0.identity == identity ? $0.history : nil }
-    } catch {
+    do { return try files.load(of: identity) } catch {
       guard error.isDamage else { throw error }
       log.warning("taking the history's id from the log: {error}", metadata: ["error": "\(error)"])
       return nil
@@ -72,15 +69,16 @@ struct HistoryStart {
   }
 
   private func fork(
-    _ recovered: inout RecoveredReplica, from parent: MemberStanding, by cause: ClusterHistory.Cause,
-    _ peers: [ClusterMember], _ disk: ReplicaDisk
+    _ recovered: inout RecoveredReplica, _ plan: inout HistoryStartPlan, by cause: ClusterHistory.Cause,
+    _ disk: ReplicaDisk
   ) async throws -> ClusterHistory {
-    let survivor: String? = await barrier(from: peers, as: parent)?.url
+    let parent: MemberStanding = MemberStanding(disk.identity, history: plan.history)
+    let survivor: String? = await barrier(from: plan.peers, as: parent)?.url
     let (history, removed): (ClusterHistory, [ClusterMember])
     do {
       try OwnSnapshots.forget(in: configuration.dataDirectory)
-      (history, removed) = try recovered.fork(
-        parent.history, by: cause, id: .random(in: 1 ... .max), replacesParent: survivor == nil && cause != .copy,
+      (history, removed) = try plan.fork(
+        &recovered, by: cause, id: .random(in: 1 ... .max), replacesParent: survivor == nil && cause != .copy,
         disk: disk)
     } catch {
       throw StartFailure("cannot create a new cluster from this member", cause: error)
@@ -146,19 +144,6 @@ struct HistoryStart {
       for await answer in group { found = found ?? answer }
       return found
     }
-  }
-
-  /// The member's URL in its log, if its flags have another.
-  private func formerURL(of member: NodeID, among members: [ClusterMember]) -> String? {
-    members.first { $0.id == member && Set($0.peerURLs).isDisjoint(with: configuration.ownPeerURLs) }?
-      .peerURLs.first
-  }
-
-  /// This process isn't listening yet, so whoever answers in its name is another.
-  private func runsOriginal(of standing: MemberStanding, at url: String) async -> Bool {
-    let other: MemberStanding? = await PeerInquiry.standing(
-      at: url, showing: standing, security: repair.security, timeout: .seconds(1))
-    return other?.identity == standing.identity && other?.sharesHistory(with: standing) == true
   }
 
   private func warnOfMove(of member: NodeID, from url: String) {

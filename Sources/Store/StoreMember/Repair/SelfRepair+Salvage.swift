@@ -48,9 +48,18 @@ extension SelfRepair {
 
   /// Whether the files' member runs at another address. The copy then keeps its data, for `--force-new-cluster`.
   private func hasRunningOriginal() async -> Bool {
-    guard let own = ownMember(among: files.lastPosition?.members ?? []), let url = own.peerURLs.first,
-      Set(own.peerURLs).isDisjoint(with: configuration.ownPeerURLs)
+    guard let standing = savedStanding,
+      let url = ownMember(among: files.lastPosition?.members ?? [])?.formerURL(beside: configuration.ownPeerURLs)
     else { return false }
-    return await PeerInquiry.logEnd(at: url, security: security).map { $0.identity == files.owner } ?? false
+    return await runsOriginal(of: standing, at: url)
+  }
+
+  /// This process isn't listening yet, so whoever answers in its name is another.
+  func runsOriginal(of standing: MemberStanding, at url: String) async -> Bool {
+    // A member of an earlier release shows no standing, but says where its log ends.
+    async let end: LogReport? = PeerInquiry.logEnd(at: url, security: security)
+    guard let other = await PeerInquiry.standing(at: url, showing: standing, security: security, timeout: .seconds(1))
+    else { return await end?.identity == standing.identity }
+    return other.identity == standing.identity && other.sharesHistory(with: standing)
   }
 }

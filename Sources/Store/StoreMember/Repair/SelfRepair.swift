@@ -159,6 +159,13 @@ struct SelfRepair: Sendable {
     return known + configuration.otherPeerURLs.filter { !known.contains($0) }
   }
 
+  /// The member and the history of files that may be damaged; nil if they don't identify their member.
+  var savedStanding: MemberStanding? {
+    let saved: HistoryFiles = HistoryFiles(in: files.data, on: LinuxFileSystem())
+    guard let owner = files.owner ?? (try? saved.load())?.identity else { return nil }
+    return MemberStanding(owner, history: (try? saved.load(of: owner)) ?? ClusterHistory(.unknown))
+  }
+
   /// Asks one peer for a barrier. A peer of another history may have this cluster's id, but not this member's data.
   ///
   /// - Parameter standing: nil if the files don't identify their member.
@@ -181,12 +188,7 @@ struct SelfRepair: Sendable {
 
   /// - Parameter isRepeated: whether to keep asking peers that are down or have no majority.
   func barrier(from urls: [String], isRepeated: Bool = true) async throws -> ClusterPosition {
-    let saved: (identity: ClusterIdentity, history: ClusterHistory)? =
-      try? HistoryFiles(in: files.data, on: LinuxFileSystem()).load()
-    let standing: MemberStanding? = (files.owner ?? saved?.identity).map { owner in
-      MemberStanding(
-        owner, history: saved.flatMap { $0.identity == owner ? $0.history : nil } ?? ClusterHistory(.unknown))
-    }
+    let standing: MemberStanding? = savedStanding
     let deadline: ContinuousClock.Instant = .now + Self.timeout
     let timeout: Duration =
       isRepeated ? configuration.replica.requestTimeout * 2 : configuration.replica.electionTimeout * 3

@@ -18,23 +18,31 @@ extension OperatorDay {
     var (recovered, disk): (RecoveredReplica, ReplicaDisk) = try RecoveredReplica.open(
       directory: Self.directory, identity: data.identity, founders: site.flags.members, isJoining: site.flags.isJoining,
       fileSystem: data.disk, logSettings: Self.logSettings)
-    var history: ClusterHistory = recovered.history(
-      saved: try files.load()?.history, drawn: random.next() | 1, disk: disk)
-    let loss: RecoveredReplica.Loss? = recovered.loss(in: history, isSalvaged: try files.isSalvaged(), disk: disk)
-    if isForced || loss != nil {
-      let standing: MemberStanding = MemberStanding(data.identity, history: history)
-      let position: ClusterPosition? = try recovered.peers(in: history, disk: disk).lazy
-        .compactMap { try self.barrier(at: $0.peerURLs[0], for: site, as: standing) }.first
-      if isForced || loss == .alone {
-        history = try recovered.fork(
-          history, by: .forceNewCluster, id: random.next() | 1, replacesParent: position == nil, disk: disk
-        ).history
-      } else if position != nil || loss == .forgotPeers {
-        data.disk.killProcess()
-        guard let position else { return note("\(site.url) waits for its peers") }
-        try putAside(site, until: position)
-        return try start(site)
-      }
+    var plan: HistoryStartPlan = try HistoryStartPlan(
+      recovered, disk: disk, saved: try files.load()?.history, drawn: random.next() | 1, ownPeerURLs: [site.url],
+      isForced: isForced, isOriginal: false)
+    var history: ClusterHistory = plan.history
+    let (peers, standing): ([ClusterMember], MemberStanding) = (
+      plan.peers, MemberStanding(data.identity, history: history)
+    )
+    func barrierOfPeers() throws -> ClusterPosition? {
+      for peer in peers { if let found = try barrier(at: peer.peerURLs[0], for: site, as: standing) { return found } }
+      return nil
+    }
+    switch plan.step {
+    // No action starts an unforced copy beside its original.
+    case .proceed, .lookForOriginal: break
+    case .fork(let cause):
+      let replacesParent: Bool = try barrierOfPeers() == nil
+      history = try plan.fork(&recovered, by: cause, id: random.next() | 1, replacesParent: replacesParent, disk: disk)
+        .history
+    case .rejoin(let mustWait):
+      let position: ClusterPosition? = try barrierOfPeers()
+      guard position != nil || mustWait else { break }
+      data.disk.killProcess()
+      guard let position else { return note("\(site.url) waits for its peers") }
+      try putAside(site, until: position)
+      return try start(site)
     }
     try files.save(history, of: data.identity)
     var settings: ReplicaSettings = ReplicaSettings()
@@ -44,9 +52,7 @@ extension OperatorDay {
       core: ReplicaCore(
         identity: data.identity, settings: settings, recovered: recovered, now: now, sequenceBase: nextNumber() << 32,
         random: random.split()),
-      historyGuard: HistoryGuard(
-        data.identity, history: history, members: recovered.newestMembers(on: disk), hasEmptyLog: recovered.hasEmptyLog,
-        hasHadPeers: recovered.hasHadPeers, process: nextNumber(), electionTimeout: settings.electionTimeout),
+      historyGuard: plan.makeGuard(in: history, process: nextNumber(), electionTimeout: settings.electionTimeout),
       disk: disk,
       mark: try FoundingMark.read(from: Self.directory, member: data.identity.member, on: data.disk),
       roster: recovered.roster)

@@ -1,0 +1,130 @@
+import Persistence
+import Primitives
+import Raft
+
+/// Decides from a member's files and flags in which history it starts: see `ClusterHistory`.
+public struct HistoryStartPlan: Sendable {
+  /// What the member does before it serves.
+  public enum Step: Sendable, Equatable {
+    case proceed
+    /// The member begins a new history alone.
+    case fork(ClusterHistory.Cause)
+    /// The log has lost entries, and a majority of the peers may replace the member's files. If none answers, the
+    /// member goes on and waits like any voter, unless its log has forgotten the peers: it would then elect itself.
+    case rejoin(mustWait: Bool)
+    /// The log has the member at another URL than its flags. It has moved, or it is a copy and the original runs there.
+    case lookForOriginal(at: String)
+  }
+
+  /// The history of the member's files.
+  public let history: ClusterHistory
+  /// The other members that the log or the saved member list names, except those left behind earlier.
+  public let peers: [ClusterMember]
+  public let step: Step
+  /// The newest member list. Unlike `RecoveredReplica.roster`, it has no member that the log removes.
+  private var members: [ClusterMember]
+  private var hasHadPeers: Bool
+  private let hasEmptyLog: Bool
+  private let identity: ClusterIdentity
+
+  /// Reads the member's small files, and walks its log. Blocks.
+  ///
+  /// - Parameters:
+  ///   - saved: what `HistoryFiles` has for this member.
+  ///   - drawn: a random id, which a member takes that has no peers to agree with.
+  ///   - isOriginal: whether the files are known to be no copy.
+  public init(
+    _ recovered: RecoveredReplica, disk: ReplicaDisk, saved: ClusterHistory?, drawn: UInt64, ownPeerURLs: [String],
+    isForced: Bool, isOriginal: Bool
+  ) throws(PersistenceError) {
+    let (own, files): (NodeID, HistoryFiles) = (
+      disk.identity.member, HistoryFiles(in: disk.directory, on: disk.fileSystem)
+    )
+    let (logged, membership): (ClusterState, Membership) = recovered.state()
+    let position: ClusterPosition? = recovered.lastPosition(on: disk)
+    // The saved member list is the newer one if the log has lost entries.
+    let later: [ClusterMember]? = position.flatMap { $0.index > recovered.wal.lastIndex ? $0.members : nil }
+    let history: ClusterHistory = recovered.history(of: own, saved: saved, position: position, drawn: drawn)
+    func peers(among members: [ClusterMember]) -> [ClusterMember] {
+      members.filter { $0.id != own && !history.leftBehind.contains($0.id) }
+    }
+    let newestPeers: [ClusterMember] = peers(among: later ?? logged.members)
+    self.history = history
+    self.peers =
+      newestPeers + peers(among: logged.members).filter { peer in !newestPeers.contains { $0.id == peer.id } }
+    // A forced member has left behind what it saved before.
+    members = logged.members.count == 1 ? logged.members : later ?? logged.members
+    (hasHadPeers, hasEmptyLog, identity) = (!logged.removed.isEmpty, recovered.hasEmptyLog, disk.identity)
+
+    let forgotPeers: Bool = membership.voters == [own] && later != nil && newestPeers.contains { !$0.isLearner }
+    let isSalvaged: Bool = try files.isSalvaged()
+    let hasLostEntries: Bool = !recovered.isRepairing && (forgotPeers || isSalvaged)
+    if isForced, !recovered.isNew {
+      // A flag that was left in place must not begin a history at every start.
+      let isAlone: Bool = membership == Membership(voters: [own]) && logged.members.allSatisfy { $0.id == own }
+      let hasStoodDown: Bool = try files.standDown() != nil
+      step = isOriginal && isAlone && !hasLostEntries && !hasStoodDown ? .proceed : .fork(.forceNewCluster)
+    } else if hasLostEntries {
+      step = newestPeers.isEmpty ? .fork(.salvage) : .rejoin(mustWait: forgotPeers)
+    } else {
+      step = members.first { $0.id == own }?.formerURL(beside: ownPeerURLs).map(Step.lookForOriginal) ?? .proceed
+    }
+  }
+
+  /// Begins a new history, whose only member is this one. Blocks.
+  ///
+  /// - Parameter replacesParent: false if `history` is known to serve.
+  /// - Returns: the new history, and the members that were removed.
+  public mutating func fork(
+    _ recovered: inout RecoveredReplica, by cause: ClusterHistory.Cause, id: UInt64, replacesParent: Bool,
+    disk: ReplicaDisk
+  ) throws -> (history: ClusterHistory, removed: [ClusterMember]) {
+    guard recovered.wal.lastIndex >= recovered.raftStart.repairIndex else {
+      throw ReplicaFailure("its repair is unfinished, so it lacks acknowledged writes; choose another member")
+    }
+    let fork: ClusterHistory = history.forked(
+      cause, id: id, by: identity.member, leaving: peers.map(\.id), replacesAncestors: replacesParent)
+    // The file comes first. With the new log and the old file, the member would refuse its former peers as removed.
+    try HistoryFiles(in: disk.directory, on: disk.fileSystem).begin(fork, of: identity)
+    let removed: [ClusterMember] = try recovered.standAlone(in: id, disk: disk)
+    let logged: ClusterState = recovered.state().cluster
+    (members, hasHadPeers) = (logged.members, !logged.removed.isEmpty)
+    return (fork, removed)
+  }
+
+  /// The guard of the member that now starts in `history`.
+  public func makeGuard(in history: ClusterHistory, process: UInt64, electionTimeout: Duration) -> HistoryGuard {
+    HistoryGuard(
+      identity, history: history, members: members, hasEmptyLog: hasEmptyLog, hasHadPeers: hasHadPeers,
+      process: process, electionTimeout: electionTimeout)
+  }
+}
+
+extension ClusterMember {
+  /// The URL at which the peers dial this member, if its flags give only others.
+  public func formerURL(beside ownPeerURLs: [String]) -> String? {
+    Set(peerURLs).isDisjoint(with: ownPeerURLs) ? peerURLs.first : nil
+  }
+}
+
+extension RecoveredReplica {
+  fileprivate func history(of own: NodeID, saved: ClusterHistory?, position: ClusterPosition?, drawn: UInt64)
+    -> ClusterHistory
+  {
+    // A member that joins begins as a learner.
+    let isFounder: Bool = isNew && raftStart.snapshot.membership.isVoter(own)
+    // Files that a new member finds are left from another one.
+    var history: ClusterHistory = (isNew ? nil : saved) ?? ClusterHistory(isFounder ? .founding : .unknown)
+    // Only a member that has caught up saves its position. Any other may have the id of an ancestor in its log.
+    if history.id == 0, let position {
+      history.follow(logged: state(through: max(position.index, raftStart.hardState.commit)).cluster.history)
+    }
+    if history.id == 0, !isRepairing, roster.members.map(\.id) == [own] { history.id = drawn }
+    return history
+  }
+
+  fileprivate func lastPosition(on disk: ReplicaDisk) -> ClusterPosition? {
+    let position: ClusterPosition? = try? ClusterPosition.read(.members, in: disk.directory, on: disk.fileSystem)
+    return !isNew && position?.identity == disk.identity ? position : nil
+  }
+}
