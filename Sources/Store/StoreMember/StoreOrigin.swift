@@ -129,7 +129,10 @@ struct StoreOrigin: Sendable {
     do {
       (cluster, roster) = try await PeerInquiry.ask(others, security: security)
     } catch {
-      throw StartFailure("cannot join the cluster", cause: error)
+      throw StartFailure(
+        "cannot join the cluster: \(error). Start those members, or give their present URLs in --initial-cluster. If "
+          + "this member has run before and lost its data, remove the member and add it again"
+      ).caused(by: error)
     }
     let members = try match(configuration.initialCluster, to: roster.members)
     if let refusal = configuration.replica.levels.refusal(of: roster.level) {

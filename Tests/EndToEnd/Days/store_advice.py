@@ -72,6 +72,8 @@ class Advice:
     name: str
     words: str
     follow: Callable[[Operator, Cluster, Machine, re.Match[str]], None]
+    # The operator first lets the unit restart the member this often.
+    restarts: int = 0
 
 
 REPAIR = r"\S+ (?P<command>util repair --data-dir \S+ --endpoints http[^\n']*)"
@@ -83,6 +85,8 @@ ADVICE = [
     Advice("salvage", r"(its own files suffice|or go on from entry).*util salvage", salvage),
     Advice("restore a backup", r"can't repair itself.*; restore a backup", restore_a_backup),
     Advice("join the other cluster", r"has stood down.*aside, remove this member.*add it with", replace),
+    # The peers may only be starting.
+    Advice("replace a member that finds no peer", r"member list from any peer.*add it again", replace, restarts=3),
     Advice("replace the member", r"[Rr]emove (it|the member).* add it again", replace),
     # The operator wants neither choice that this message offers, since the original serves.
     Advice("give up the copy", r"is a copy of member \w+, which runs at", replace),

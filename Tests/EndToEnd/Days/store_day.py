@@ -70,7 +70,9 @@ class StoreDay(Operator):
     def boot(self, cluster: Cluster, machines: list[Machine], may_leave_one: bool = False) -> None:
         """Starts machines in this or any order, together or one by one. The last may stay off, if a majority runs."""
         order, is_slow = self.shuffled(machines) if self.chance(0.6) else list(machines), self.chance(0.6)
-        if may_leave_one and self.chance(0.35) and cluster.is_majority(len(cluster.running) + len(order) - 1):
+        # Members.md says that a new member counts towards the quorum only once it has caught up.
+        voters = [machine for machine in cluster.running + order[:-1] if machine.data.exists() or not machine.is_joining]
+        if may_leave_one and self.chance(0.35) and cluster.is_majority(len(voters)):
             self.note(f"   {order.pop()} stays off")
         for count, machine in enumerate(order, start=1):
             self.start(cluster, machine)
@@ -133,7 +135,7 @@ class StoreDay(Operator):
         found = find_advice(last.message)
         if not found and (last.status == 0 or len(machine.exits) > 3):
             raise Violation("unknown advice", f"{machine}: {last}")
-        return found
+        return found if found and len(machine.exits) > found[0].restarts else None
 
     def wait_for_history(self, cluster: Cluster) -> None:
         """The manual names a limit for a cluster whose history has no id yet, which lasts for some seconds."""
