@@ -22,13 +22,23 @@ extension ClusterShape {
   func pathProblems(isStopping: () -> Bool) async -> [(subject: String, problem: PathReport.Problem)] {
     guard let node = nodes.first, node.slot == nil else { return [] }
     let probes = options.value(of: "--path-probes", for: "node") != "false"
-    let deadline = ContinuousClock.now + (probes ? Self.pathTimeout : .zero)
+    // Right after a restore, the other machines have yet to rejoin.
+    let deadline = ContinuousClock.now + (probes && !history.isFresh ? Self.pathTimeout : .zero)
     while PathFiles().report()?.paths.allSatisfy({ $0.state == .up }) != true, .now < deadline, !isStopping() {
       try? await Task.sleep(for: .milliseconds(100))
     }
     guard let report = PathFiles().report() else { return [] }
     return report.problems.map { ("this node", $0) }
-      + report.paths.compactMap { path in path.problem.map { ("the path to \(path.node) (\(path.podCIDR))", $0) } }
+      + report.paths.compactMap { path in problem(of: path).map { ("the path to \(path.node) (\(path.podCIDR))", $0) } }
+  }
+
+  private func problem(of path: PathReport.Path) -> PathReport.Problem? {
+    guard var problem = path.problem else { return nil }
+    if history.formerServers.contains(where: { Kubeconfig.Server(url: $0)?.host == path.address }) {
+      problem.remedy =
+        "if it is still in the cluster from before the restore, run 'martlet rejoin' there; else " + problem.remedy
+    }
+    return problem
   }
 
   /// Describes the absent machines and the firewall that may be holding up a start; nil if there is no sign of either.

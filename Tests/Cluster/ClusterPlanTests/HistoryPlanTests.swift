@@ -31,6 +31,16 @@ import Testing
     #expect(twin.replaces(Self.restored) && !Self.restored.replaces(twin))
   }
 
+  @Test func aRestoreWhoseAPIServerHadNotStartedYieldsToALaterOne() {
+    var plan = HistoryPlan(restore(nil, []), storeCluster: "store-n", lastWrite: nil)
+    plan.observed([], peers: [], now: 998)
+    plan.checked(hasQuorum: true, now: 999)
+    plan.record.isFresh = false
+    plan.checked(hasQuorum: true, now: 1_001)
+    plan.observed([answer("b", Self.restored)], peers: [], now: 1_001)
+    #expect(plan.record.replacedBy?.id == "r")
+  }
+
   /// A machine of the original that has served from 100 to `end` without a pause.
   func serving(until end: Int64) -> HistoryPlan {
     var plan = plan(Self.claim(.original, "o"))

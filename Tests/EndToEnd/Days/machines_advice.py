@@ -85,7 +85,7 @@ def give_up_founding(day: "Operator", host: DayHost, command: list[str], message
 
 # Of several commands in one message, the operator takes the first.
 TABLE = [
-    Advice("rejoin", r"(martlet rejoin[^'\n]*)", rejoin, while_waiting=True),
+    Advice("rejoin", r"(martlet rejoin(?!' there)[^'\n]*)", rejoin, while_waiting=True),
     Advice("leave locally", r"(martlet leave --local[^'\n]*)", settle_copy),
     Advice("purge", r"'(martlet down --purge[^']*)'", settle_copy),
     Advice("leave", r"'(martlet leave(?! --local)[^']*)'", leave),

@@ -59,6 +59,8 @@ public struct HistoryPlan: Sendable {
       if let lastQuorum, now - lastQuorum > Limits.quorumGap { endPeriod(at: lastQuorum) }
       return
     }
+    // A restored store serves no client before its API server starts.
+    if record.isFresh { return }
     lastQuorum = now
     var periods: [HistoryClaim.Period] = record.claim.served
     if periods.isEmpty || periods.last?.until != nil { periods.append(HistoryClaim.Period(from: now, until: nil)) }

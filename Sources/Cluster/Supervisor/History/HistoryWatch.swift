@@ -172,8 +172,10 @@ final class HistoryWatch: Sendable {
     urls.merge(callers + (before.isFresh ? [] : [machine.virtualServer].compactMap(\.self)), most: .max)
     urls.removeAll { $0 == shape.apiServerURL && !shape.isWorker }
     var answers: [ServerAnswer] = before.isFresh ? [] : await probe.ask(urls, quietFor: before.claim)
+    var asked: Int64 = HistoryRecord.now
     // A link that has just come up may lose a connection, and this answer decides between replacing and rehearsing.
     for _ in 0..<Limits.firstAttempts where before.isFresh && !answers.contains(where: \.isInUse) {
+      asked = HistoryRecord.now
       answers = await probe.askOriginal(urls, virtualIP: machine.virtualServer)
     }
     if shape.isWorker {
@@ -187,7 +189,8 @@ final class HistoryWatch: Sendable {
       plan.checked(hasQuorum: hasQuorum, now: HistoryRecord.now)
       // Only a first start decides between replacing and rehearsing: later, the store may have written to the archive.
       if isStoreRunning, plan.record.isFresh { return }
-      foreign = plan.observed(answers, peers: machine.peerServers, now: HistoryRecord.now)
+      // A restored history begins when it has asked: a silent server may have begun to serve while another timed out.
+      foreign = plan.observed(answers, peers: machine.peerServers, now: before.isFresh ? asked : HistoryRecord.now)
       // A machine that has rejoined needs no more calls.
       if !plan.record.claim.isRehearsal { plan.record.formerServers.removeAll(where: machine.peerServers.contains) }
     }

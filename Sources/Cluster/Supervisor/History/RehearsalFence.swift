@@ -35,7 +35,7 @@ struct RehearsalFence: Part {
       }
       try await api.patch(.nodes, name: name, .merge, ["status": ["addresses": .null]], subresource: "status")
     }
-    // The controller that would do this waits for the lease of the original's.
+    // The proxy may start before a controller has done this.
     for slice in try await api.list(.endpointSlices)["items"].elements {
       let (view, all): (AnyObjectView, [Value]) = (AnyObjectView(slice), slice["endpoints"].elements)
       guard all.contains(where: { !$0["nodeName"].isNull }) else { continue }

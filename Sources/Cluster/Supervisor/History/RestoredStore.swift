@@ -2,13 +2,15 @@ import ClusterPlan
 import Machines
 
 /// Removes the original's API servers from a restored store, before its own API server starts. Pods and parts would
-/// otherwise find them behind the Service `kubernetes`, and write to the original.
+/// otherwise find them behind the Service `kubernetes`, and write to the original. The original's leaders go too, or
+/// the restored scheduler and controllers would wait for their Leases to expire.
 struct RestoredStore: Part {
-  /// The API server writes all of these again.
-  private static let keys: [(key: String, isPrefix: Bool)] = [
-    ("/registry/masterleases/", true), ("/registry/endpointslices/default/kubernetes", false),
-    ("/registry/services/endpoints/default/kubernetes", false),
-  ]
+  /// The restored cluster's parts write all of these again.
+  private static let keys: [(key: String, isPrefix: Bool)] =
+    LeaderLeases.names.map { ("/registry/leases/kube-system/" + $0, false) } + [
+      ("/registry/masterleases/", true), ("/registry/endpointslices/default/kubernetes", false),
+      ("/registry/services/endpoints/default/kubernetes", false),
+    ]
 
   let shape: ClusterShape
   let processes: ProcessTable
