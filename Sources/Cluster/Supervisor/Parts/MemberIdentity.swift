@@ -22,7 +22,7 @@ struct MemberIdentity: Part {
       func cause() async -> String? {
         await shape.obstacles()?.contains(shape.advice.serversHaveMoved) == true ? nil : shape.advice.serversHaveMoved
       }
-      try await processes.wait("another machine, to move to", url, cause: cause) {
+      try await processes.wait("another server's answer", "for the move to \(url)", cause: cause) {
         lists = await self.lists(at: peers)
         return !lists.isEmpty
       }

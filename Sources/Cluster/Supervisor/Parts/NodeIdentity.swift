@@ -23,7 +23,7 @@ struct NodeIdentity: Part {
     do { original = .some(try await findOriginal(of: node)) } catch {}
     // A machine at its former address runs its pods without the API, too.
     if original == nil, shape.state.hasMoved == true {
-      try await processes.wait("the API, to move to", "\(shape.address)") {
+      try await processes.wait("the API's answer", "for the move to \(shape.address)") {
         do { original = .some(try await findOriginal(of: node)) } catch { return false }
         return true
       }

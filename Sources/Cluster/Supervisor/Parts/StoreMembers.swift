@@ -27,8 +27,9 @@ final class StoreMembers: Part {
     (self.shape, self.processes, state) = (shape, processes, shape.state)
     processes.onRemoval = { [unowned self] in try retire($0) }
     processes.remedy = { process in
-      let isLost: Bool = process.part == "store" && shape.state.hasPeers && MemberData(machine: shape.directory).isLost
-      return isLost ? shape.advice.memberIsLost : nil
+      // A member that is still joining has no data either.
+      guard process.part == "store", shape.state.hasPeers, shape.state.store?.memberID != nil else { return nil }
+      return MemberData(machine: shape.directory).isLost ? shape.advice.memberIsLost : nil
     }
     processes.toleratesExit = { [unowned self] process in
       guard process.end?.status != .usage, let name = memberName(of: process) else { return false }

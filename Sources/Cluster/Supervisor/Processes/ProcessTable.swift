@@ -96,6 +96,9 @@ final class ProcessTable {
           try revive(process, isStarting: true)
           continue
         }
+        if let remedy = remedy(process) {
+          throw StartFailure("\(process.name) exited with \(end) while starting (\(process.logPath)). \(remedy)")
+        }
         let lines: String = lastLines(of: process)
         throw StartFailure(
           """
