@@ -4,6 +4,7 @@ import Diagnostics
 import Linux
 import Machines
 import NodeAgent
+import Primitives
 import Supervisor
 
 /// `martlet down`: ends what `martlet up` runs or has left running.
@@ -21,18 +22,36 @@ struct DownCommand: AsyncParsableCommand {
   @Flag(help: "Also remove the service and all data: the store, keys, images, snapshots and the pods' volumes.")
   var purge = false
 
-  @Flag(name: [.short, .long], help: "With --purge: don't ask on a terminal.")
+  @Flag(
+    name: [.short, .long],
+    help: "With --purge: don't ask on a terminal, and erase the real volumes beside a rehearsal too.")
   var yes: Bool = false
 
   func run() async throws {
     let directory = try DataDirectory.find(dataDir)
     let hasPeers = (try? MachineState(directory: directory))?.store?.peers.isEmpty == false
-    if purge, !yes { try Confirmation.ask { try Self.losses(in: directory, hasPeers: hasPeers) } }
+    if purge, !yes {
+      try Self.checkIsNoRehearsalBesideVolumes(in: directory)
+      try Confirmation.ask { try Self.losses(in: directory, hasPeers: hasPeers) }
+    }
     try await Teardown.stop(directory, disablesService: purge)
     guard purge else { return say("stopped; the data is in \(directory)") }
     let left = try OwnFiles(in: directory).purge()
     say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
     if hasPeers { say("this machine is still a store member: run 'martlet remove NAME' on another machine") }
+  }
+
+  /// A purge ends a rehearsal on a spare machine, so an operator may well try it on one of the original's.
+  private static func checkIsNoRehearsalBesideVolumes(in directory: String) throws {
+    guard (try? HistoryRecord(directory: directory))?.hidesVolumes == true else { return }
+    let count: Int = try TrashCommand.volumeFolders(in: directory)
+      .filter { !$0.hasPrefix("\(directory)/\(OwnFiles.rehearsalPrefix)") }
+      .map { try VolumeTrash(in: $0).liveVolumes().count + VolumeTrash(in: $0).entries().count }.reduce(0, +)
+    guard count > 0 else { return }
+    let rejoin: String = HistoryAdvice(directory: directory).command("rejoin")
+    throw StartFailure(
+      "beside its rehearsal, this machine has \(count) volume\(count == 1 ? "" : "s") of a real cluster, so nothing "
+        + "was changed. To end the rehearsal and keep the volumes, run \(rejoin). To erase them too, add --yes")
   }
 
   private static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
