@@ -21,12 +21,17 @@ public struct ClusterRestore {
   public var bump: Int64
   /// Says whether the restored cluster replaces the original or rehearses.
   public var history: HistoryRecord = HistoryRecord()
+  /// The keys that get other values than the backup has.
+  public var puts: [(key: String, value: [UInt8])] = []
 
   public init(directory: String, storePorts: [Int], bump: Int64) {
     self.directory = directory
     self.storePorts = storePorts
     self.bump = bump
   }
+
+  /// An id for `history`, spelled as the store spells it.
+  public static func drawHistoryID() -> String { UInt64.random(in: 1 ... .max).historyText }
 
   /// - Returns: the restored cluster's first revision, and the folder that holds the replaced files, if any.
   public func install(_ backup: ClusterBackup) throws -> (revision: Int64, aside: String?) {
@@ -136,7 +141,7 @@ public struct ClusterRestore {
         member: StoreIdentity.memberID(peerURLs: [member.url], token: MachineState.clusterToken))
       revision = try SnapshotRestore.restore(
         snapshot, into: "\(folder)/\(member.name)", identity: identity, founders: founders, bump: bump,
-        fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget, history: begun
+        fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget, history: begun, puts: puts
       ).rawValue
     }
     return revision

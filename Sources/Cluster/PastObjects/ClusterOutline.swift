@@ -42,6 +42,8 @@ public struct ClusterOutline: Sendable {
 
   public var hasVolumes: Bool { !volumes.isEmpty }
 
+  public func hasVolume(named name: String) -> Bool { volumes[PastState.volumesPrefix + name] != nil }
+
   init() {}
 
   /// O(objects).

@@ -34,6 +34,17 @@ public struct PastState {
     try KeyPrefix(prefix).keys(in: view, where: isWanted).compactMap(values.object)
   }
 
+  /// The keys and values that would put other versions of objects into this state.
+  public func puts(of objects: [PastObject]) throws -> [(key: String, value: [UInt8])] {
+    try objects.flatMap { next in
+      var object: Value = next.object
+      object["metadata"].remove("resourceVersion")
+      return try KeyPrefix(next.key).keys(in: view, where: { $0 == next.key }).map {
+        (key: next.key, value: try values.value(of: object, replacing: $0.value ?? [], at: next.key))
+      }
+    }
+  }
+
   func definitions() throws -> [Value] { try objects(below: Self.definitionsPrefix).map(\.object) }
 
   /// The objects of each kind that a query selects, as the API served them.

@@ -16,20 +16,31 @@ public struct RestorePreview {
   private let restored: ClusterOutline
   /// Nil if the machine has no store that can be read.
   private let present: ClusterOutline?
-  /// What has become of the volumes.
-  private var history: VolumeHistory
+  private let volumes: VolumeWarnings
+  /// Whether the restore leaves the cluster alone, so that it replaces only this machine's store.
+  public var isRehearsal: Bool = false
 
-  /// - Parameter volumes: from the archive. Without it, only the present state shows who has had a volume.
+  /// - Parameters:
+  ///   - volumes: from the archive. Without it, only the present state shows who has had a volume.
+  ///   - forced: the volumes that come back as they were, whoever has had them since.
   public init(
-    restoring restored: ClusterOutline, over present: ClusterOutline?, volumes: VolumeHistory = VolumeHistory()
+    restoring restored: ClusterOutline, over present: ClusterOutline?, volumes: VolumeHistory = VolumeHistory(),
+    forced: Set<String> = []
   ) {
-    (self.restored, self.present, history) = (restored, present, volumes)
+    (self.restored, self.present) = (restored, present)
+    let later: ClusterOutline? = present?.identity == restored.identity ? present : nil
+    var history: VolumeHistory = volumes
     history.recall(Array(restored.volumes.values), at: restored.revision)
-    guard let later, later.revision >= max(restored.revision, volumes.end.revision) else { return }
-    let isArchived: Bool =
-      later.revision == volumes.end.revision || later.time ?? .max <= volumes.end.time + Self.archiveLagMicroseconds
-    history.add(state: Array(later.volumes.values), after: isArchived && volumes.end.revision > 0 ? nil : .gap)
+    if let later, later.revision >= max(restored.revision, volumes.end.revision) {
+      let isArchived: Bool =
+        later.revision == volumes.end.revision || later.time ?? .max <= volumes.end.time + Self.archiveLagMicroseconds
+      history.add(state: Array(later.volumes.values), after: isArchived && volumes.end.revision > 0 ? nil : .gap)
+    }
+    self.volumes = VolumeWarnings(restoring: restored, over: later, history: history, forced: forced)
   }
+
+  /// The objects that the restore stores differently from the backup, so that no claim gets another claim's files.
+  public var withheldVolumes: [PastObject] { volumes.withheld }
 
   /// The present state, if it is a state of the same cluster.
   private var later: ClusterOutline? { present?.identity == restored.identity ? present : nil }
@@ -58,15 +69,22 @@ public struct RestorePreview {
     guard later != nil else {
       return [cluster, "IT REPLACES ANOTHER CLUSTER: \(present.identity ?? "one without an id"), \(state)."]
     }
-    guard present.revision > restored.revision else { return [cluster, "It replaces this cluster's store \(state)."] }
+    let action: String =
+      isRehearsal
+      ? "It moves this machine's copy of the store aside, \(state)" : "It replaces this cluster's store \(state)"
+    guard present.revision > restored.revision else { return [cluster, action + "."] }
     var leads: [String] = []
     if let (new, old) = present.time.flatMap({ new in restored.time.map { (new, $0) } }), new > old {
       leads.append(humanDuration(.microseconds(new - old)))
     }
+    // The revisions that an earlier restore has passed over are no changes.
     let revisions: Int64 = present.revision - restored.revision
-    leads.append(revisions < RevisionBump.step / 2 ? "\(revisions) revisions" : "an earlier restore")
-    let lead: String = leads.joined(separator: " and ")
-    return [cluster, "It replaces this cluster's store \(state), which is newer by \(lead)."]
+    let isRestored: Bool = revisions >= RevisionBump.step / 2
+    if !isRestored { leads.append("\(revisions) revisions") }
+    let facts: [String] =
+      (leads.isEmpty ? [] : ["is newer by " + leads.joined(separator: " and ")])
+      + (isRestored ? ["comes from an earlier restore"] : [])
+    return [cluster, "\(action), which \(facts.joined(separator: ", and "))."]
   }
 
   /// For each resource, how many objects come back, go and change; nil without a present state, or if none does.
@@ -91,7 +109,6 @@ public struct RestorePreview {
 
   /// What an operator may not expect of the restore, without a final stop.
   public var warnings: [String] {
-    let volumes: VolumeWarnings = VolumeWarnings(restoring: restored, over: later, history: history)
     var found: [String] = volumes.urgent
     func add(_ text: String, _ keys: some Collection<String>) {
       if !keys.isEmpty { found.append("\(text): \(Self.titles(keys))") }

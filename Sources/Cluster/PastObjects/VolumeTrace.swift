@@ -78,6 +78,13 @@ extension VolumeHistory {
     ).sorted()
   }
 
+  /// The last version after a revision in which one of these claims had a volume's storage.
+  func lastUse(of volume: VolumeView, by claims: [String], after revision: Int64) -> Version? {
+    stays(in: records(overlapping: VolumeStorage(volume))).map(\.version).last {
+      $0.claimUID != nil && $0.revision > revision && claims.contains($0.claim ?? "")
+    }
+  }
+
   /// In the order of their steps.
   private func stays(in indexes: [Int]) -> [Stay] {
     indexes.flatMap { index -> [Stay] in

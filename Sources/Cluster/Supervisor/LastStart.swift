@@ -26,6 +26,16 @@ public struct LastStart: Codable, Equatable, Sendable {
     (try? Disk.read("\(directory)/\(fileName)")).flatMap { try? JSONDecoder().decode(Self.self, from: Data($0)) }
   }
 
+  /// The flags without those that name the data directory or a cluster to join.
+  public var settings: [String] {
+    let omitted: Set<Substring> = ["--data-dir", "--join", "--ca-cert-hash", "--control-plane"]
+    var isKept: Bool = false
+    return arguments.filter { word in
+      if word.hasPrefix("--") { isKept = !omitted.contains(word.prefix { $0 != "=" }) }
+      return isKept
+    }
+  }
+
   /// Replaces this process by that command.
   ///
   /// - Parameter directory: where the data directory is now. It may have been moved.

@@ -6,7 +6,7 @@ import Testing
 @Suite struct RestorePreviewTests {
   private func outline(_ revision: Int64, id: Value = "a", _ objects: [String: Value] = [:]) -> ClusterOutline {
     var outline = ClusterOutline()
-    (outline.revision, outline.time) = (revision, revision * 60_000_000)
+    (outline.revision, outline.time) = (revision, revision % 1_000_000_000 * 60_000_000)
     outline.take(["metadata": ["uid": id]], at: "/registry/namespaces/kube-system")
     for (key, object) in objects {
       outline.revisions["/registry/" + key] = object["revision"].integer ?? 1
@@ -22,6 +22,9 @@ import Testing
   @Test func theSummarySaysWhatIsReplaced() {
     let newer = RestorePreview(restoring: outline(10), over: outline(40))
     #expect(!newer.replacesAnotherCluster && newer.summary[1].hasSuffix("newer by 30m and 30 revisions."))
+    var rehearsal = RestorePreview(restoring: outline(10), over: outline(1_000_000_040))
+    rehearsal.isRehearsal = true
+    #expect(!rehearsal.summary[1].contains("replaces") && rehearsal.summary[1].hasSuffix("from an earlier restore."))
     let other = RestorePreview(restoring: outline(10), over: outline(40, id: "b"))
     #expect(other.replacesAnotherCluster && other.summary[1].hasPrefix("IT REPLACES ANOTHER CLUSTER: b"))
     #expect(RestorePreview(restoring: outline(10), over: nil).summary.count == 1)

@@ -207,11 +207,46 @@ import Testing
     if isOffered { story.offer() }
     // The present state alone shows a claim that still has the volume.
     let history = isOffered ? story.returns.history : VolumeHistory()
-    let warnings = [bound, free].map { RestorePreview(restoring: $0, over: story.outline, volumes: history).warnings }
+    let previews = [bound, free].map { RestorePreview(restoring: $0, over: story.outline, volumes: history) }
+    #expect(previews[0].warnings[0].hasPrefix("THESE CLAIMS DON'T GET THEIR VOLUMES BACK"))
+    #expect(previews[1].warnings[0].hasSuffix("released and retained: v (since used by payroll/data)"))
+    for preview in previews {
+      #expect(preview.withheldVolumes.map { VolumeView($0.object).claimUID } == ["payroll-1"])
+      #expect(preview.warnings.dropFirst().map { $0.contains("martlet undelete pvc") } == (isOffered ? [] : [true]))
+    }
+    let warnings = [bound, free].map {
+      RestorePreview(restoring: $0, over: story.outline, volumes: history, forced: ["v"]).warnings
+    }
     #expect(warnings.map(\.count) == [1, 1])
     #expect(warnings[0][0].hasPrefix("THESE CLAIMS WOULD READ"))
     #expect(warnings[0][0].hasSuffix("shop/data (v, since used by payroll/data)"))
     #expect(warnings[1][0].hasPrefix("THESE VOLUMES WOULD BE FREE"))
+  }
+
+  @Test(arguments: VolumeStory.Source.allCases, [true, false])
+  func aRestoreNeitherBindsNorErasesTheFilesOfALaterClaim(source: VolumeStory.Source, wasReleased: Bool) throws {
+    var story = VolumeStory(source, policy: "Delete")
+    if wasReleased { story.release() }
+    let earlier = story.outline
+    story.handOver(to: "payroll-1")
+    let preview = RestorePreview(restoring: earlier, over: nil, volumes: story.returns.history)
+    let volume = VolumeView(try #require(preview.withheldVolumes.first).object)
+    #expect(!VolumeClaimView(VolumeStory.claim("shop-1")).isNamed(by: volume.claim))
+    #expect(volume.reclaimPolicy == "Retain" && !volume.isClaimed)
+    story.restore([volume])
+    #expect(story.undelete("payroll-1").boundTo == "v")
+  }
+
+  @Test func aRestoreWithholdsNoVolumeFromItsOwnNameOrForAnEarlierUse() {
+    var story = VolumeStory()
+    let bound = story.outline
+    story.handOver(to: "shop-2")
+    let again = RestorePreview(restoring: bound, over: story.outline, volumes: story.returns.history)
+    #expect(again.withheldVolumes.isEmpty && again.warnings[0].hasPrefix("THESE CLAIMS WOULD READ"))
+    story.handOver(to: "payroll-1")
+    story.restore(Array(bound.volumes.values))
+    let accepted = RestorePreview(restoring: story.outline, over: story.outline, volumes: story.returns.history)
+    #expect(accepted.withheldVolumes.isEmpty)
   }
 
   @Test func aRestoreSaysWhatItCannotKnow() {

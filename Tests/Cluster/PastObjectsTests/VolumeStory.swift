@@ -89,8 +89,10 @@ struct VolumeStory {
     returns.history.end.revision = revision
   }
 
-  mutating func restore(_ earlier: VolumeStory) {
-    volumes = earlier.volumes
+  mutating func restore(_ earlier: VolumeStory) { restore(earlier.state) }
+
+  mutating func restore(_ earlier: [VolumeView]) {
+    volumes = Dictionary(uniqueKeysWithValues: earlier.map { ($0.name, $0.object) })
     returns.history.add(state: state, after: .restore)
   }
 

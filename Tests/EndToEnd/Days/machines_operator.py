@@ -372,9 +372,9 @@ class Operator(Day):
 
         self.until(f"{kind} {name} is deleted", is_gone)
 
-    def _replace_claim(self, app: App) -> None:
-        """Machines.md says to delete the claims and pods of volumes that went with their machine."""
-        self.note(f"  {app.namespace} has lost its machine, so its claim and pod are deleted")
+    def replace_claim(self, app: App) -> None:
+        """Machines.md says to delete the claims and pods of volumes that are lost."""
+        self.note(f"  {app.namespace} has lost its volume, so its claim and pod are deleted")
         self.delete("StatefulSet", "writer", app.namespace)
         self.delete("Pod", f"{POD}?gracePeriodSeconds=0", app.namespace)
         self.delete("PersistentVolumeClaim", CLAIM, app.namespace)
@@ -395,7 +395,7 @@ class Operator(Day):
         live = [app for app in self.apps if not app.is_deleted]
         for app in live:
             if app.volume and not app.volume.is_usable:
-                self._replace_claim(app)
+                self.replace_claim(app)
         for volume in self.volumes:
             if not volume.is_wiped:
                 check_lines(volume, volume.lines_on_disk(), f"the disk of {volume.host}")

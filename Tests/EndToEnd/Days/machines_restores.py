@@ -1,5 +1,6 @@
 """The procedures of Backup.md and PointInTime.md: restoring, rehearsing and undeleting, with their likely mistakes."""
 
+import contextlib
 import copy
 import re
 import shutil
@@ -51,10 +52,10 @@ def choose_backup(day: Operator, target: DayHost) -> tuple[Moment, list[str]]:
 
 
 def heed_warnings(day: Operator, target: DayHost, moment: Moment, words: list[str]) -> tuple[Moment, list[str]]:
-    """Takes a later backup if the dry run warns of a claim whose volume has gone to another namespace since."""
+    """Takes a later backup if the dry run says that a claim may read the files of another namespace."""
     said = day.must(target, "snapshot", "restore", "--dry-run", *words, *day.port_flags)
     donors = [app for app in moment.apps if not app.is_deleted and app.volume and app.has_given_volume_away]
-    if any(re.search(rf"(ANOTHER CLAIM|can't be known).*\b{app.namespace}/{CLAIM}", said) for app in donors):
+    if any(re.search(rf"(WOULD READ|can't be known).*\b{app.namespace}/{CLAIM}", said) for app in donors):
         day.count("advice: restore a later moment")
         moment = day.save(day.pick(day.serving))
         return moment, [str(moment.file)]
@@ -251,6 +252,21 @@ def bring_back(day: Operator, moment: Moment) -> None:
     day.wait_for(*others)
 
 
+def give_up_volume(day: Operator, app: App, said: str) -> None:
+    """Sees that a claim whose volume went to another namespace waits, and then gives it an empty one."""
+    if not app.has_given_volume_away:
+        raise Violation("reports are true", f"no other claim has had the volume of {app.namespace}, but: {said}")
+    day.count("advice: delete a claim that has lost its volume")
+
+    def is_lost() -> bool:
+        with contextlib.suppress(APIError):
+            app.read(day.api)
+        return day.api.get("PersistentVolumeClaim", CLAIM, app.namespace)["status"]["phase"] == "Lost"
+
+    day.until(f"the claim of {app.namespace} is lost", is_lost)
+    day.replace_claim(app)
+
+
 def recover_apps(day: Operator, moment: Moment, said: str) -> None:
     """The applications are as they were at the moment. The restore says how to get the volumes of later ones."""
     later = [app for app in day.apps if app.namespace not in {each.namespace for each in moment.apps}]
@@ -258,6 +274,8 @@ def recover_apps(day: Operator, moment: Moment, said: str) -> None:
     for app in day.apps:
         if app.volume and app.volume.is_usable and re.search(rf"IS GONE.*\b{app.namespace}/{CLAIM}", said):
             raise Violation("reports are true", f"the volume of {app.namespace} is intact, but: {said}")
+        if not app.is_deleted and re.search(rf"DON'T GET THEIR VOLUMES.* {app.namespace}/{CLAIM} \(", said):
+            give_up_volume(day, app, said)
     for app in later:
         if app.volume and app.volume.is_usable and re.search(rf"made later.*\b{app.namespace}/{CLAIM}", said):
             day.count("advice: undelete a later claim")

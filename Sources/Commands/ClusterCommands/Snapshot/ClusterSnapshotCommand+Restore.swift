@@ -90,6 +90,10 @@ extension ClusterSnapshotCommand {
     @OptionGroup var intent: RestoreIntent
 
     @Option(
+      help: .init("Bring this volume back as it was, even if another claim has had it since.", valueName: "volume"))
+    var bindVolume: [String] = []
+
+    @Option(
       help: .init("To move in with etcd's snapshot: kubeadm's keys, usually /etc/kubernetes/pki.", valueName: "dir"))
     var pki: String?
 
@@ -118,8 +122,7 @@ extension ClusterSnapshotCommand {
         try await origin.withBackup(at: target, isRestore: true, in: scratch) { read, archive in
           let backup: ClusterBackup = try completed(read, in: scratch)
           if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
-          let (revision, replaced, servers) = try await preview(backup, isRunning: isRunning, in: scratch)
-          restore.history = try await intent.decide(backup, servers: servers, in: directory, isRunning: isRunning)
+          let (revision, replaced) = try await plan(&restore, from: backup, isRunning: isRunning, in: scratch)
           guard !dryRun else { return printNow("Nothing was changed.") }
           // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
           let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]
@@ -165,12 +168,12 @@ extension ClusterSnapshotCommand {
       return ports
     }
 
-    /// Prints what the restore does.
+    /// Decides what the restore does, and prints that.
     ///
-    /// - Returns: the revisions of the backup and of the store that it replaces, and the backup's API servers.
-    private func preview(
-      _ backup: ClusterBackup, isRunning: Bool, in scratch: Scratch
-    ) async throws -> (Int64, Int64, [String]) {
+    /// - Returns: the revisions of the backup and of the store that it replaces.
+    private func plan(
+      _ restore: inout ClusterRestore, from backup: ClusterBackup, isRunning: Bool, in scratch: Scratch
+    ) async throws -> (Int64, Int64) {
       // Damaged files of the machine must not keep it from being restored.
       let past: ClusterPast =
         try (try? ClusterPast(dataDirectory: directory, keyFile: nil, scratch: scratch)).flatMap {
@@ -184,8 +187,18 @@ extension ClusterSnapshotCommand {
       let (restored, servers): (ClusterOutline, [String]) = try past.read(backup) {
         (try ClusterOutline($0, time: backup.time), (try? $0.apiServers()) ?? [])
       }
+      if let name = bindVolume.first(where: { !restored.hasVolume(named: $0) }) {
+        throw UsageFailure("--bind-volume: the backup has no PersistentVolume \(name)")
+      }
       let volumes: VolumeHistory = await origin.place.volumeHistory(after: restored, past: past)
-      let preview: RestorePreview = RestorePreview(restoring: restored, over: present, volumes: volumes)
+      var preview: RestorePreview = RestorePreview(
+        restoring: restored, over: present, volumes: volumes, forced: Set(bindVolume))
+      if case let withheld = preview.withheldVolumes, !withheld.isEmpty, !dryRun {
+        restore.puts = try past.read(backup) { try $0.puts(of: withheld) }
+      }
+      let (record, outcome): (HistoryRecord, String) = try await intent.decide(
+        backup, servers: servers, in: directory, isRunning: isRunning)
+      (restore.history, preview.isRehearsal) = (record, record.claim.isRehearsal)
       if !preview.replacesAnotherCluster, let old = backup.keys, let own = try? ClusterKeys(dataDirectory: directory),
         ["ca.crt", "sa.key", "admin.token"].contains(where: { old.files[$0] != own.files[$0] })
       {
@@ -195,7 +208,8 @@ extension ClusterSnapshotCommand {
       for line in preview.summary { printNow(LogLines.escaped(line)) }
       if dryRun, let changes = preview.changes { printNow(changes) }
       for warning in warnings + preview.faults + preview.warnings { printNow(LogLines.escaped("Warning: \(warning).")) }
-      return (restored.revision, present?.revision ?? 0, servers)
+      printNow(outcome)
+      return (restored.revision, present?.revision ?? 0)
     }
 
     private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore) {
@@ -203,7 +217,10 @@ extension ClusterSnapshotCommand {
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
       let service: String = directory == SystemService.dataDirectory ? " --service" : ""
       let portFlag: String = restore.storePorts == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
-      let saved: String = service.isEmpty || !Disk.exists(ServiceSettings.path) ? "" : " (see \(ServiceSettings.path))"
+      let last: String = LastStart.read(in: directory)?.settings.map(\.shellWord).joined(separator: " ") ?? ""
+      let saved: String =
+        !service.isEmpty && Disk.exists(ServiceSettings.path)
+        ? " (see \(ServiceSettings.path))" : last.isEmpty ? "" : " (here last: \(LogLines.escaped(last)))"
       let isRehearsal: Bool = restore.history.claim.isRehearsal
       let next: String = isRehearsal ? "" : ", then run 'martlet rejoin' on each other machine"
       print(

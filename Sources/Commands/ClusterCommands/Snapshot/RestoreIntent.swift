@@ -1,7 +1,6 @@
 import ArgumentParser
 import Backup
 import ClusterPlan
-import Diagnostics
 import Machines
 import Primitives
 
@@ -17,12 +16,13 @@ struct RestoreIntent: ParsableArguments {
     if replace, rehearse { throw ValidationError("give --replace or --rehearse, not both") }
   }
 
-  /// Asks the original's machines, and prints the outcome.
+  /// Asks the original's machines.
   ///
   /// - Parameter servers: the API servers that the backup's store names.
+  /// - Returns: the restored machine's record, and a sentence on the outcome.
   func decide(
     _ backup: ClusterBackup, servers: [String], in directory: String, isRunning: Bool
-  ) async throws -> HistoryRecord {
+  ) async throws -> (record: HistoryRecord, outcome: String) {
     let original: OriginalCluster = OriginalCluster(backup, servers: servers, directory: directory)
     let answers: [ServerAnswer] = await original.ask(isRunningHere: isRunning)
     // A rehearsal ends by rejoining the original, which must then have a quorum.
@@ -33,21 +33,21 @@ struct RestoreIntent: ParsableArguments {
     }
     let record: HistoryRecord = HistoryRecord(
       restoring: replace ? .forced : rehearse ? .rehearsal : nil,
-      id: GoText.hexadecimal(UInt64.random(in: 1 ... .max), digits: 16), after: original.claims,
+      id: ClusterRestore.drawHistoryID(), after: original.claims,
       servers: original.servers, answers: answers)
-    let serving: [String] = Set(answers.filter(\.isInUse).map(\.machine)).sorted()
-    let finding: String = serving.isEmpty ? "" : ": the cluster still serves at \(serving.joined(separator: ", "))"
-    switch record.claim.kind {
-    case .rehearsal:
-      printNow(
-        "This is a REHEARSAL\(finding). It takes no virtual IP, reaches no node of the original, and takes no backups. "
-          + (rehearse ? "" : "To replace the cluster, stop its machines first, or give --replace."))
-    case .forced:
-      let place: String = serving.isEmpty ? "" : ", which still serves at \(serving.joined(separator: ", "))"
-      printNow("This replaces the cluster\(place). Its machines stand down once this one has started.")
-    case .replacement, .original:
-      printNow("This replaces the cluster: no other machine of it answers with a quorum. Those that return stand down.")
-    }
-    return record
+    let serving: String = Set(answers.filter(\.isInUse).map(\.machine)).sorted().joined(separator: ", ")
+    let outcome: String =
+      switch record.claim.kind {
+      case .rehearsal:
+        "This is a REHEARSAL\(serving.isEmpty ? "" : ": the cluster still serves at \(serving)"). It takes no "
+          + "virtual IP, reaches no node of the original, and takes no backups."
+          + (rehearse ? "" : " To replace the cluster, stop its machines first, or give --replace.")
+      case .forced:
+        "This replaces the cluster\(serving.isEmpty ? "" : ", which still serves at \(serving)"). Its machines "
+          + "stand down once this one has started."
+      case .replacement, .original:
+        "This replaces the cluster: no other machine of it answers with a quorum. Those that return stand down."
+      }
+    return (record, outcome)
   }
 }

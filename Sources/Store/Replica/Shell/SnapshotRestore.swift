@@ -1,4 +1,5 @@
 import EtcdStorage
+import EtcdWire
 import MVCC
 import Persistence
 import Primitives
@@ -106,19 +107,37 @@ public enum SnapshotRestore {
   ///   - bump: how many revisions are passed over; zero leaves revisions and history as they are.
   ///   - history: the history that begins, to whose ancestors the snapshot's is added. Give it an id only if all
   ///     founders get the same one.
+  ///   - puts: keys and values that are written into the snapshot's state first, the same for all founders.
   /// - Returns: the revision at which the new cluster begins.
   /// - Throws: what is wrong with the file; `PersistenceError`, `foreign` where the directory holds data already.
   @discardableResult
   public static func restore(
     _ path: String, into directory: String, logDirectory: String? = nil, identity: ClusterIdentity,
     founders: [ClusterMember], bump: Int64, fileSystem: any FileSystem, logSettings: LogSettings = LogSettings(),
-    budget: MemoryBudget? = nil, history: ClusterHistory = ClusterHistory(.restore)
+    budget: MemoryBudget? = nil, history: ClusterHistory = ClusterHistory(.restore),
+    puts: [(key: String, value: [UInt8])] = []
   ) throws -> Revision {
     let store = try load(path, within: memory(budget, in: directory, fileSystem: fileSystem), fileSystem: fileSystem)
+    for (key, value) in puts { try put(value, at: key, into: store) }
     return try found(
       store, into: directory, logDirectory: logDirectory, identity: identity,
       founders: founders, alarms: [], bump: bump, fileSystem: fileSystem, logSettings: logSettings,
       history: history.descending(from: historyID(of: path, fileSystem: fileSystem)))
+  }
+
+  private static func put(_ value: [UInt8], at key: String, into store: Store) throws {
+    var (body, payload): ([UInt8], [UInt8]) = ([], [])
+    Array(key.utf8).withUnsafeBytes { key in
+      value.withUnsafeBytes { value in
+        var request: PutRequest = PutRequest()
+        (request.key, request.value) = (key, value)
+        request.append(to: &body)
+      }
+    }
+    CommandBatch.Header(count: 1, proposer: NodeID(0), firstSequence: 0).append(to: &payload)
+    body.withUnsafeBytes { CommandBatch.append(.put, body: $0, to: &payload) }
+    let applied: AppliedEntry = store.apply(payload, at: store.appliedIndex.next, term: Term(1), wantsResults: true)
+    if case .error(let error)? = applied.results.first?.body { throw error }
   }
 
   /// Makes the data directory of a founding member of a new cluster that begins with a store's state.

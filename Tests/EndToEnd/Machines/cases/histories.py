@@ -1,6 +1,7 @@
 """Restores beside the cluster that they come from, machines that return afterwards, and servers that all move."""
 
 import functools
+import re
 import shlex
 import signal
 from pathlib import Path
@@ -122,6 +123,7 @@ class Rehearsals(ThreeAndAWorker):
         c.kubectl("delete", "pod", "-n", NAMESPACE, "c", "--grace-period=1")
         c.kubectl("delete", "pvc", "-n", NAMESPACE, "c")
         c.kubectl("delete", "pod", "-n", NAMESPACE, "served", "--force")
+        self.assertIn("of a real cluster", c.martlet("down", "--purge", "--data-dir", c.data, check=False).errors)
         worker.stop(signal.SIGTERM)
         worker.launch(worker.joined_by).wait_for_text(NODE_READY)
         self.assertEqual(worker.containers(), before)
@@ -228,6 +230,78 @@ class Replacements(ThreeAndAWorker):
         worker.machine.power_on()
         self.assertIn("node w stays", command(worker, "leave"))
         self.assertEqual(first.api.get("Node", "w")["metadata"]["uid"], uid)
+
+
+class RestoresOnEveryServer(ThreeAndAWorker):
+    def test_one_of_them_goes_on_and_the_others_rejoin_it(self):
+        self.found(f"--virtual-ip={self.site.network.addresses(200)[0]}")
+        servers, backup = list(self.cluster.control_plane), self.hosts["a"].machine.disk / "backup.tar"
+        command(servers[0], "snapshot", "save", backup)
+        for host in servers:
+            command(host, "down")
+        for host in servers:
+            command(host, "snapshot", "restore", backup)
+        for host in servers:
+            host.launch(["martlet", "up"])
+
+        def going_on() -> list[Host]:
+            return [host for host in servers if not re.search(f"{STOOD_DOWN}|as a REHEARSAL", host.service.text)]
+
+        wait_until("two of them give way", lambda: len(going_on()) == 1)
+        (winner,) = going_on()
+        winner.service.wait_for_text(CLUSTER_READY)
+        self.assertNotIn(SPLIT, winner.service.text)
+        write(winner, "kept")
+        for host in servers:
+            if host is not winner:
+                rejoin(host)
+        self.assert_whole()
+        self.assertEqual([has(host, "kept") for host in servers], [True] * 3)
+
+
+class ReusedVolumes(Case):
+    def claim(self, host: Host, namespace: str) -> None:
+        """Runs a pod that appends its namespace to a file in the only volume."""
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}, "storageClassName": ""}
+        spec = shop.pod_spec("back") | {"terminationGracePeriodSeconds": 1}
+        spec["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+        spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+        host.api.apply(manifest("PersistentVolumeClaim", "data", namespace, spec=claim), manifest("Pod", "db", namespace, spec=spec))
+        self.run_in(host, namespace, f"echo {namespace} >/data/file")
+
+    def run_in(self, host: Host, namespace: str, script: str) -> str:
+        run = functools.partial(host.kubectl, "exec", "-n", namespace, "db", "--", "sh", "-c", script)
+        return wait_until(f"the pod of {namespace} runs", run, tolerate=(Failure,)).output
+
+    def test_a_restore_keeps_a_claim_from_the_files_of_a_later_one(self):
+        host = self.cluster.install("a")
+        self.cluster.found(host)
+        backup, place = host.machine.disk / "backup.tar", {"path": str(host.machine.disk / "files")}
+        spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Mi"}}
+        host.api.apply(manifest("PersistentVolume", "disk", spec=spec | {"hostPath": place | {"type": "DirectoryOrCreate"}}))
+        for namespace in "first", "second":
+            shop.make_namespace(host.api, namespace)
+        self.claim(host, "first")
+        command(host, "snapshot", "save", backup)
+        host.kubectl("delete", "-n", "first", "pod/db", "pvc/data")
+        host.kubectl("patch", "pv", "disk", "-p", '{"spec": {"claimRef": null}}')
+        self.claim(host, "second")
+        command(host, "down")
+        said = command(host, "snapshot", "restore", backup)
+        self.assertRegex(said, "DON'T GET THEIR VOLUMES BACK.*first/data")
+        host.up()
+        wait_until("the pod waits", lambda: re.search("not bound", host.kubectl("get", "events", "-n", "first").output))
+        self.assertEqual(host.containers(), set())
+        revision = re.search(r"undelete pvc NAME -n NAMESPACE --revision (\d+)", said)[1]
+        manifests = host.machine.disk / "claim.yaml"
+        manifests.write_text(command(host, "undelete", "pvc", "data", "-n", "second", "--revision", revision))
+        host.kubectl("apply", "-f", str(manifests))
+        wait_until("it is bound", lambda: host.api.get("PersistentVolumeClaim", "data", "second")["status"]["phase"] == "Bound")
+
+        command(host, "down")
+        command(host, "snapshot", "restore", backup, "--bind-volume=disk")
+        host.up()
+        self.assertEqual(self.run_in(host, "first", "cat /data/file"), "second\n")
 
 
 class NewAddresses(ThreeAndAWorker):

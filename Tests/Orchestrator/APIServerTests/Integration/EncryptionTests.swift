@@ -46,6 +46,18 @@ struct EncryptionTests {
     EncryptionProvider.name(in: try #require(try await store.get(key).record).value)
   }
 
+  @Test("an object that a restore changes stays readable with the backup's keys", arguments: [true, false])
+  func replacing(wasEncrypted: Bool) throws {
+    let backups = file(("persistentvolumes", key("aesgcm", "old") + ", {identity: {}}"))
+    let machines = file(("persistentvolumes", key("aescbc", "new") + ", " + key("aesgcm", "old")))
+    let (path, old, new): (String, Value, Value) = ("/registry/persistentvolumes/v", ["a": 1], ["a": 2])
+    let former = wasEncrypted ? try configuration(backups).encrypt(old.json, at: Array(path.utf8)) : old.json
+    let stored = try StoredValueReader(configurations: [("", Array(machines.utf8)), ("", Array(backups.utf8))])
+      .value(of: new, replacing: former, at: path)
+    #expect(stored.starts(with: "k8s:enc:aesgcm:v1:old:".utf8) == wasEncrypted)
+    #expect(try StoredValueReader(configurations: [("", Array(backups.utf8))]).object(stored, at: path) == new)
+  }
+
   @Test("reads what kube-apiserver stored, and nothing that was changed", arguments: 0..<3)
   func kubernetesForms(index: Int) throws {
     let (cipher, plural) = (["aescbc", "aesgcm", "secretbox"][index], ["a", "b", "c"][index])

@@ -33,4 +33,15 @@ public struct StoredValueReader: Sendable {
     }
     throw StartFailure("cannot read \(key): \(reasons[0])")
   }
+
+  /// The value for an object that takes the place of `former`, encrypted if that was.
+  ///
+  /// The last configuration that opens `former` is used, so the caller lists the state's own after any other.
+  public func value(of object: Value, replacing former: [UInt8], at key: String) throws -> [UInt8] {
+    let path: [UInt8] = Array(key.utf8)
+    for configuration in configurations.reversed() {
+      if case .value = configuration.read(former, at: path) { return try configuration.encrypt(object.json, at: path) }
+    }
+    throw StartFailure("cannot read \(key)")
+  }
 }
