@@ -16,11 +16,17 @@ public struct HistoryStartPlan: Sendable {
     case lookForOriginal(at: String)
   }
 
+  /// How many terms `skipTerms` passes over: more than a cluster has between a copy and its use.
+  public static let skippedTerms: ClosedRange<UInt64> = 1_000...1_000_000
+
   /// The history of the member's files.
   public let history: ClusterHistory
   /// The other members that the log or the saved member list names, except those left behind earlier.
   public let peers: [ClusterMember]
   public let step: Step
+  /// Whether the files may be a copy from before terms that their cluster has since had. Unless a majority of the peers
+  /// still serves, the member then calls `skipTerms`.
+  public private(set) var mayRepeatTerms: Bool
   /// The newest member list. Unlike `RecoveredReplica.roster`, it has no member that the log removes.
   private var members: [ClusterMember]
   private var hasHadPeers: Bool
@@ -55,6 +61,7 @@ public struct HistoryStartPlan: Sendable {
     // A forced member has left behind what it saved before.
     members = logged.members.count == 1 ? logged.members : later ?? logged.members
     (hasHadPeers, hasEmptyLog, identity) = (!logged.removed.isEmpty, recovered.hasEmptyLog, disk.identity)
+    mayRepeatTerms = !isOriginal && !newestPeers.isEmpty && !recovered.hasEmptyLog && !recovered.isRepairing
 
     let forgotPeers: Bool = membership.voters == [own] && later != nil && newestPeers.contains { !$0.isLearner }
     let isSalvaged: Bool = try files.isSalvaged()
@@ -88,8 +95,20 @@ public struct HistoryStartPlan: Sendable {
     try HistoryFiles(in: disk.directory, on: disk.fileSystem).begin(fork, of: identity)
     let removed: [ClusterMember] = try recovered.standAlone(in: id, disk: disk)
     let logged: ClusterState = recovered.state().cluster
-    (members, hasHadPeers) = (logged.members, !logged.removed.isEmpty)
+    (members, hasHadPeers, mayRepeatTerms) = (logged.members, !logged.removed.isEmpty, false)
     return (fork, removed)
+  }
+
+  /// Keeps a majority of copies from electing a leader in a term that their originals have had. Raft would take the two
+  /// leaders' entries for the same ones, and an original that returns could win an election against those that serve.
+  /// Blocks.
+  ///
+  /// - Parameter count: drawn from `skippedTerms`, since the same copies may be put back twice.
+  public func skipTerms(of recovered: inout RecoveredReplica, count: UInt64, disk: ReplicaDisk) throws {
+    let former: HardState = recovered.raftStart.hardState
+    let hardState: HardState = HardState(term: Term(former.term.rawValue + count), vote: nil, commit: former.commit)
+    try recovered.wal.completed(disk.perform(recovered.wal.append(hardState: hardState, entries: [])))
+    recovered.raftStart.hardState = hardState
   }
 
   /// The guard of the member that now starts in `history`.

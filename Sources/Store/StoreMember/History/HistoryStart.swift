@@ -53,6 +53,11 @@ struct HistoryStart {
         warnOfMove(of: identity.member, from: url)
       }
     }
+    if plan.mayRepeatTerms, await barrier(from: plan.peers, as: standing) == nil {
+      do { try plan.skipTerms(of: &recovered, count: .random(in: HistoryStartPlan.skippedTerms), disk: disk) } catch {
+        throw StartFailure("cannot prepare a copied log for an election", cause: error)
+      }
+    }
     // A full disk must not keep a member from starting, and `HistoryKeeper` tries again.
     if history != saved { try? files.save(history, of: identity) }
     return plan.makeGuard(

@@ -306,17 +306,24 @@ extension OperatorDay {
 
   private func putBack(newest: SimulatedSite, after others: [SimulatedSite]) throws {
     let (known, images): ([UInt64], [SimulatedDisk?]) = (ledger, others.map { $0.data?.disk.durableImage() })
-    for _ in 0..<4 {
+    // After few elections, the copies' next term is one that the newest member has entries of. Disks that were rolled
+    // back pass for the originals, so only a later term can show that member that it is ahead.
+    let isRollback: Bool = random.oneIn(2)
+    for _ in 0...(isRollback ? 3 : random.below(2)) {
       try restart(production)
-      try write(at: production)
+      for _ in 0...random.below(8) { try write(at: production) }
     }
     production.forEach(stop)
-    for (site, image) in zip(others, images) { if let image { site.data?.disk = image } }
+    for (site, image) in zip(others, images) {
+      if let image { site.data?.disk = image }
+      site.data?.isCopy = !isRollback
+    }
     (ledger, givenUp) = (known, [newest])
     try start(others)
     try write(at: others)
     try start(newest)
     try wait(for: "\(newest.url) to give way") { newest.process == nil }
+    try setAside(newest, contradictedBy: others[0])
     try start(newest)
   }
 }

@@ -20,7 +20,7 @@ extension OperatorDay {
       fileSystem: data.disk, logSettings: Self.logSettings)
     var plan: HistoryStartPlan = try HistoryStartPlan(
       recovered, disk: disk, saved: try files.load()?.history, drawn: random.next() | 1, ownPeerURLs: [site.url],
-      isForced: isForced, isOriginal: false)
+      isForced: isForced, isOriginal: !isForced && !data.isCopy)
     var history: ClusterHistory = plan.history
     let (peers, standing): ([ClusterMember], MemberStanding) = (
       plan.peers, MemberStanding(data.identity, history: history)
@@ -44,6 +44,11 @@ extension OperatorDay {
       try putAside(site, until: position)
       return try start(site)
     }
+    if plan.mayRepeatTerms, try barrierOfPeers() == nil {
+      let skipped: ClosedRange<UInt64> = HistoryStartPlan.skippedTerms
+      try plan.skipTerms(of: &recovered, count: skipped.lowerBound + random.below(UInt64(skipped.count)), disk: disk)
+    }
+    site.data?.isCopy = false
     try files.save(history, of: data.identity)
     var settings: ReplicaSettings = ReplicaSettings()
     (settings.name, settings.snapshotCount, settings.scrubInterval) = (site.url, snapshotCount, nil)
@@ -76,6 +81,15 @@ extension OperatorDay {
     note("\(site.url): \(failure)")
     guard givenUp.contains(where: { $0 === site }) else { throw Violation("\(site.url) stops: \(failure)", now) }
     stop(site)
+  }
+
+  /// What the server of a member does that the majority has contradicted, unless `keepHistory` has done it.
+  func setAside(_ site: SimulatedSite, contradictedBy peer: SimulatedSite) throws {
+    guard let data = site.data, let history = try site.files?.load()?.history,
+      try ClusterPosition.read(.repairing, in: Self.directory, on: data.disk) == nil,
+      let position = try barrier(at: peer.url, for: site, as: MemberStanding(data.identity, history: history))
+    else { return }
+    try putAside(site, until: position)
   }
 
   private func putAside(_ site: SimulatedSite, until barrier: ClusterPosition) throws {

@@ -14,6 +14,8 @@ final class SimulatedSite {
     /// Which line of writes the operator's actions have put the directory in. The checks go by this, never by
     /// `ClusterHistory`.
     var line: Int
+    /// Whether the directory was copied and has not been started since, which `LogFingerprint` finds out.
+    var isCopy: Bool = false
   }
 
   /// One direction of a connection.

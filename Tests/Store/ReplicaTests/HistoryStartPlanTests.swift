@@ -1,0 +1,65 @@
+import Persistence
+import Primitives
+import Raft
+import SimulatedStorage
+import Testing
+
+@testable import Replica
+
+@Suite struct HistoryStartPlanTests {
+  let files = SimulatedDisk(seed: 1)
+
+  /// Opens the first member of a cluster, which is founded at the first call.
+  func open(members: UInt64 = 3) throws -> (recovered: RecoveredReplica, disk: ReplicaDisk) {
+    files.killProcess()
+    let founders = (1...members).map { ClusterMember(id: NodeID($0), name: "", peerURLs: ["m\($0)"], clientURLs: []) }
+    return try RecoveredReplica.open(
+      directory: "/m", identity: ClusterIdentity(cluster: 7, member: NodeID(1)), founders: founders, fileSystem: files)
+  }
+
+  /// Opens a member that has voted in term 3.
+  func openUsed(members: UInt64 = 3) throws -> (recovered: RecoveredReplica, disk: ReplicaDisk) {
+    var (recovered, disk) = try open(members: members)
+    let vote = HardState(term: Term(3), vote: NodeID(1))
+    try recovered.wal.completed(disk.perform(recovered.wal.append(hardState: vote, entries: [])))
+    return try open()
+  }
+
+  func plan(
+    _ opened: (recovered: RecoveredReplica, disk: ReplicaDisk), url: String = "m1", isForced: Bool = false,
+    isOriginal: Bool
+  ) throws -> HistoryStartPlan {
+    try HistoryStartPlan(
+      opened.recovered, disk: opened.disk, saved: nil, drawn: 9, ownPeerURLs: [url], isForced: isForced,
+      isOriginal: isOriginal)
+  }
+
+  @Test func aCopySkipsTermsForGood() throws {
+    var opened = try openUsed()
+    #expect(try !plan(opened, isOriginal: true).mayRepeatTerms)
+    let plan = try plan(opened, isOriginal: false)
+    #expect(plan.mayRepeatTerms && plan.step == .proceed)
+    try plan.skipTerms(of: &opened.recovered, count: 1_000, disk: opened.disk)
+    files.crash()
+    #expect(try open().recovered.raftStart.hardState == HardState(term: Term(1_003)))
+  }
+
+  @Test func aNewMemberAndALoneOneSkipNoTerms() throws {
+    #expect(try !plan(Self().open(), isOriginal: false).mayRepeatTerms)
+    #expect(try !plan(openUsed(members: 1), isOriginal: false).mayRepeatTerms)
+  }
+
+  @Test func aMemberAtAnotherURLLooksForItsOriginal() throws {
+    #expect(try plan(openUsed(), url: "elsewhere", isOriginal: false).step == .lookForOriginal(at: "m1"))
+  }
+
+  @Test func aForgottenForceFlagBeginsOneHistory() throws {
+    var opened = try openUsed()
+    var first = try plan(opened, isForced: true, isOriginal: true)
+    #expect(first.step == .fork(.forceNewCluster))
+    let fork = try first.fork(&opened.recovered, by: .forceNewCluster, id: 5, replacesParent: true, disk: opened.disk)
+    #expect(fork.removed.map(\.id) == [NodeID(2), NodeID(3)])
+    #expect(try plan(open(), isForced: true, isOriginal: true).step == .proceed)
+    #expect(try plan(open(), isForced: true, isOriginal: false).step == .fork(.forceNewCluster))
+  }
+}
