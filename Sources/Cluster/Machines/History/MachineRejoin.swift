@@ -1,9 +1,14 @@
 import ClusterPlan
+import Diagnostics
 import KubeClient
 import Primitives
 
 /// Carries out `martlet rejoin` and `martlet reinstate`. Both only change files, which the next start acts on.
 public struct MachineRejoin {
+  /// How long a rejoin waits for its cluster. A replacement restarts its parts to take the virtual IP, just when the
+  /// old machines have stood down and advise to rejoin.
+  static let timeout: Duration = .seconds(20)
+
   private let directory: String
 
   public init(directory: String) { self.directory = directory }
@@ -15,6 +20,27 @@ public struct MachineRejoin {
     let state: MachineState = try MachineState(directory: directory)
     var record: HistoryRecord = try self.record()
     record.claim.keys = (try? ClusterKeys(dataDirectory: directory))?.digest
+    let hasLostMember: Bool = state.store?.peers.isEmpty == false && MemberData(machine: directory).isLost
+    var deadline: ContinuousClock.Instant?
+    while true {
+      let answers: [ServerAnswer] = await ask(given, state, record)
+      do {
+        return try RejoinPlan(
+          state, record, hasLostMember: hasLostMember, given: given?.description, answers: answers,
+          advice: HistoryAdvice(directory: directory))
+      } catch {
+        if deadline == nil, !answers.contains(where: \.isInUse) {
+          say("waiting for a server that has a quorum")
+          deadline = .now + Self.timeout
+        }
+        guard let deadline, .now < deadline, !answers.contains(where: \.isInUse) else { throw error }
+      }
+      try await Task.sleep(for: .seconds(1))
+    }
+  }
+
+  private func ask(_ given: Kubeconfig.Server?, _ state: MachineState, _ record: HistoryRecord) async -> [ServerAnswer]
+  {
     let known: [String] = state.knownServers(in: directory, record) + [state.virtualServer].compactMap(\.self)
     var answers: [ServerAnswer] = await HistoryProbe(directory: directory, state)
       .ask(given.map { [$0.description] } ?? known + [state.apiServerURL].compactMap(\.self))
@@ -28,9 +54,7 @@ public struct MachineRejoin {
       claim.storeCluster = list.storeCluster
       answers[0].claim = claim
     }
-    return try RejoinPlan(
-      state, record, hasLostMember: state.store?.peers.isEmpty == false && MemberData(machine: directory).isLost,
-      given: given?.description, answers: answers, advice: HistoryAdvice(directory: directory))
+    return answers
   }
 
   /// Whether the plan takes the machine to another history, in which its pods may not exist.

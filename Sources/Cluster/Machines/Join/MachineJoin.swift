@@ -94,6 +94,18 @@ public struct MachineJoin: Sendable {
 
   /// Joins the control plane with the keys that the machine has from an earlier history of the cluster.
   public func rejoin() async throws {
+    let deadline: ContinuousClock.Instant = .now + MachineRejoin.timeout
+    while true {
+      do { return try await rejoinOnce() } catch let failure as StartFailure {
+        // A refusal of a server that is in use would only be repeated.
+        let answer: ServerAnswer? = await answer(to: try MachineState(directory: directory))
+        guard .now < deadline, failure.cause != nil || answer?.isInUse != true else { throw failure }
+      }
+      try await Task.sleep(for: .seconds(1))
+    }
+  }
+
+  private func rejoinOnce() async throws {
     var state: MachineState = try MachineState(directory: directory)
     let name: String = try options.nodeName ?? state.firstNode?.name ?? NodeName.ofThisMachine()
     do {
@@ -114,8 +126,10 @@ public struct MachineJoin: Sendable {
   }
 
   /// The claim of the server that this machine joins through, once the machine has the cluster's CA.
-  private func claim(of state: MachineState) async -> HistoryClaim? {
-    await HistoryProbe(directory: directory, state).ask(["\(request.server)"]).first?.claim
+  private func claim(of state: MachineState) async -> HistoryClaim? { await answer(to: state)?.claim }
+
+  private func answer(to state: MachineState) async -> ServerAnswer? {
+    await HistoryProbe(directory: directory, state).ask(["\(request.server)"]).first
   }
 
   private func joinAsNode(_ state: inout MachineState, name: String, directory nodeDirectory: String) async throws {
