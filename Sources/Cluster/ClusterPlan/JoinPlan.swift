@@ -67,12 +67,10 @@ public struct JoinPlan: Sendable {
     // The members on the loopback go before this one comes, so their names are free.
     let staying: [MemberList.Member] = list.members.filter { !$0.isOnLoopback }
     if let taken = staying.first(where: { $0.name == name || $0.peerURL == peerURL && !$0.name.isEmpty }) {
-      // The member list doesn't say what the first machine is called.
-      let machine: String = taken.name == StorePlan.founder ? "ITS-NODE-NAME" : taken.name
       let conflict: String = taken.peerURL == peerURL ? "address" : "--node-name"
       throw StartFailure(
-        "the store has a member \(taken.name) at \(taken.peerURL) already: choose another \(conflict), or, if that "
-          + "machine is gone, run 'martlet remove \(machine)' on a control-plane machine")
+        "the store has a member \(taken.name) at \(taken.peerURL) already: choose another \(conflict), or, "
+          + taken.removalAdvice)
     }
     if let spare = list.others.first(where: \.isOnLoopback) {
       step = .change(.remove(spare.id))

@@ -33,6 +33,12 @@ public struct MemberList: Sendable, Equatable {
 
     /// The client URL by which this machine reaches the member, also one on the loopback.
     public var probeURL: String { clientURL ?? "http://\(urlHost):\((peerPort ?? 0) - 1)" }
+
+    public var removalAdvice: String {
+      // The member list doesn't say what the first machine is called.
+      let machine: String = name == StorePlan.founder ? "ITS-NODE-NAME" : name
+      return "if that machine is gone, run 'martlet remove \(machine)' on a control-plane machine"
+    }
   }
 
   public var members: [Member]

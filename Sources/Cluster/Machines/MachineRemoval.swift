@@ -84,7 +84,7 @@ public struct MachineRemoval {
       case .listMembers, .change:
         let store = try StoreMembership(endpoints: state.store?.peers ?? [], directory: directory)
         let own: String? = MemberData(machine: directory).storeCluster
-        try await store.converge(to: "remove the member", isLinearizable: true) {
+        try await store.converge(to: "remove the member", from: directory, isLinearizable: true) {
           plan.advance()
           if own ?? $0.storeCluster != $0.storeCluster { plan.foundReplacement() }
           try plan.received($0)
@@ -115,7 +115,9 @@ public struct MachineRemoval {
       state.storeURL == nil ? nil : try await member(of: name, addresses: addresses, in: store.list(), by: api)
     guard member != nil || addresses != nil else { throw StartFailure("the cluster has no machine named \(name)") }
     if let id = member?.id {
-      try await store.converge(to: "remove the member") { $0.members.map(\.id).contains(id) ? .remove(id) : nil }
+      try await store.converge(to: "remove the member", from: directory) {
+        $0.members.map(\.id).contains(id) ? .remove(id) : nil
+      }
       say("removed the store member of \(name)")
     }
     if addresses != nil { try await deleteNode(name, uid: uid, by: api) }

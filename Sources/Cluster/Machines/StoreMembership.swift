@@ -128,14 +128,19 @@ public final class StoreMembership: Sendable {
 
   /// Lists the members and requests the change that `decide` returns, until it returns nil.
   ///
+  /// - Parameter directory: the machine's, for asking the members that may be holding a change up.
   /// - Throws: what `decide` throws; the store's last error where one change fails for too long.
   func converge(
-    to goal: String, isLinearizable: Bool = false, _ decide: (MemberList) throws -> MemberChange?
+    to goal: String, from directory: String, isLinearizable: Bool = false,
+    _ decide: (MemberList) throws -> MemberChange?
   ) async throws {
     var deadline = ContinuousClock.now + Self.timeout
-    func pause(after error: any Error) async throws {
-      guard .now < deadline else { throw StartFailure("the store can't \(goal)", cause: error) }
-      try await Task.sleep(for: .milliseconds(200))
+    func pause(after error: any Error, needing members: [MemberList.Member] = []) async throws {
+      guard .now >= deadline else { return try await Task.sleep(for: .milliseconds(200)) }
+      let answering: [String] = await Self.lists(at: members.compactMap(\.clientURL), of: directory).map(\.url)
+      let remedies: [String] = members.filter { !$0.name.isEmpty && $0.clientURL.map(answering.contains) == false }
+        .map { ". Its member \($0.name) at \($0.host) doesn't answer: start that machine, or, \($0.removalAdvice)" }
+      throw StartFailure("the store can't \(goal): \(error)" + remedies.joined()).caused(by: error)
     }
     while true {
       let members: MemberList
@@ -147,7 +152,7 @@ public final class StoreMembership: Sendable {
       do {
         try await request(change)
         deadline = .now + Self.timeout
-      } catch { try await pause(after: error) }
+      } catch { try await pause(after: error, needing: members.members.filter { change != .remove($0.id) }) }
     }
   }
 }

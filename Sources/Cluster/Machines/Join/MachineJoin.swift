@@ -290,7 +290,8 @@ public struct MachineJoin: Sendable {
       case .listMembers, .change:
         try StoreCredentials(directory: directory).ensure(address: address)
         let endpoints = storePort.map { ["\(Kubeconfig.Server(host: request.server.host, port: $0))"] } ?? []
-        try await StoreMembership(endpoints: endpoints, directory: directory).converge(to: "add this machine") {
+        let store: StoreMembership = try StoreMembership(endpoints: endpoints, directory: directory)
+        try await store.converge(to: "add this machine", from: directory) {
           plan.advance()
           try plan.received($0)
           return if case .change(let change) = plan.step { change } else { nil }
