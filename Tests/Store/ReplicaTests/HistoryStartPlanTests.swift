@@ -49,8 +49,11 @@ import Testing
     #expect(try !plan(openUsed(members: 1), isOriginal: false).mayRepeatTerms)
   }
 
-  @Test func aMemberAtAnotherURLLooksForItsOriginal() throws {
-    #expect(try plan(openUsed(), url: "elsewhere", isOriginal: false).step == .lookForOriginal(at: "m1"))
+  @Test func aSalvagedMemberAtAnotherURLLooksForItsOriginalToo() throws {
+    let opened = try openUsed()
+    try HistoryFiles(in: "/m", on: files).beginSalvage()
+    let plan = try plan(opened, url: "elsewhere", isOriginal: false)
+    #expect(plan.formerURL == "m1" && plan.step == .rejoin(mustWait: false))
   }
 
   @Test func aForgottenForceFlagBeginsOneHistory() throws {

@@ -12,8 +12,6 @@ public struct HistoryStartPlan: Sendable {
     /// The log has lost entries, and a majority of the peers may replace the member's files. If none answers, the
     /// member goes on and waits like any voter, unless its log has forgotten the peers: it would then elect itself.
     case rejoin(mustWait: Bool)
-    /// The log has the member at another URL than its flags. It has moved, or it is a copy and the original runs there.
-    case lookForOriginal(at: String)
   }
 
   /// How many terms `skipTerms` passes over: more than a cluster has between a copy and its use.
@@ -23,6 +21,9 @@ public struct HistoryStartPlan: Sendable {
   public let history: ClusterHistory
   /// The other members that the log or the saved member list names, except those left behind earlier.
   public let peers: [ClusterMember]
+  /// The member's URL in its log, if its flags have another. It has moved, or it is a copy and the original runs there.
+  /// Unless the member is forced, that must be found out before `step` changes a file.
+  public let formerURL: String?
   public let step: Step
   /// Whether the files may be a copy from before terms that their cluster has since had. Unless a majority of the peers
   /// still serves, the member then calls `skipTerms`.
@@ -66,6 +67,7 @@ public struct HistoryStartPlan: Sendable {
     let forgotPeers: Bool = membership.voters == [own] && later != nil && newestPeers.contains { !$0.isLearner }
     let isSalvaged: Bool = try files.isSalvaged()
     let hasLostEntries: Bool = !recovered.isRepairing && (forgotPeers || isSalvaged)
+    formerURL = isForced ? nil : members.first { $0.id == own }?.formerURL(beside: ownPeerURLs)
     if isForced, !recovered.isNew {
       // A flag that was left in place must not begin a history at every start.
       let isAlone: Bool = membership == Membership(voters: [own]) && logged.members.allSatisfy { $0.id == own }
@@ -74,7 +76,7 @@ public struct HistoryStartPlan: Sendable {
     } else if hasLostEntries {
       step = newestPeers.isEmpty ? .fork(.salvage) : .rejoin(mustWait: forgotPeers)
     } else {
-      step = members.first { $0.id == own }?.formerURL(beside: ownPeerURLs).map(Step.lookForOriginal) ?? .proceed
+      step = .proceed
     }
   }
 

@@ -39,19 +39,19 @@ struct HistoryStart {
       isForced: configuration.forcesNewCluster, isOriginal: isOriginal)
     var history: ClusterHistory = plan.history
     let standing: MemberStanding = MemberStanding(identity, history: history)
-    switch plan.step {
+    var step: HistoryStartPlan.Step = plan.step
+    if let url = plan.formerURL, await repair.runsOriginal(of: standing, at: url) {
+      guard plan.peers.isEmpty else {
+        throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url))
+      }
+      step = .fork(.copy)
+    } else if let url = plan.formerURL, !plan.peers.isEmpty, !Supervision.isSupervised {
+      warnOfMove(of: identity.member, from: url)
+    }
+    switch step {
     case .proceed: break
     case .fork(let cause): history = try await fork(&recovered, &plan, by: cause, disk)
     case .rejoin(let mustWait): if try await rejoin(plan.peers, as: standing, mustWait: mustWait, disk) { return nil }
-    case .lookForOriginal(let url):
-      if await repair.runsOriginal(of: standing, at: url) {
-        guard plan.peers.isEmpty else {
-          throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url))
-        }
-        history = try await fork(&recovered, &plan, by: .copy, disk)
-      } else if !plan.peers.isEmpty, !Supervision.isSupervised {
-        warnOfMove(of: identity.member, from: url)
-      }
     }
     if plan.mayRepeatTerms, await barrier(from: plan.peers, as: standing) == nil {
       do { try plan.skipTerms(of: &recovered, count: .random(in: HistoryStartPlan.skippedTerms), disk: disk) } catch {

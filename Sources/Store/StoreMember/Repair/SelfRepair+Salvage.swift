@@ -27,7 +27,7 @@ extension SelfRepair {
       // vote without one is a risk that an operator has taken by putting a copy in place, so that must be certain.
       guard !hasPeers || origin == .copy else { return false }
       // The peers are asked only once, because they may all be such copies.
-      if hasPeers, refusal == nil, await !hasRunningOriginal(),
+      if hasPeers, refusal == nil, await runningOriginal() == nil,
         let barrier = try? await barrier(from: peerURLs, isRepeated: false)
       {
         log.warning("the files look like a copy of a running member, so the running majority replaces them")
@@ -46,12 +46,12 @@ extension SelfRepair {
     return true
   }
 
-  /// Whether the files' member runs at another address. The copy then keeps its data, for `--force-new-cluster`.
-  private func hasRunningOriginal() async -> Bool {
+  /// The other URL at which the files' member runs, if any. The copy then keeps its data, for `--force-new-cluster`.
+  func runningOriginal() async -> String? {
     guard let standing = savedStanding,
       let url = ownMember(among: files.lastPosition?.members ?? [])?.formerURL(beside: configuration.ownPeerURLs)
-    else { return false }
-    return await runsOriginal(of: standing, at: url)
+    else { return nil }
+    return await runsOriginal(of: standing, at: url) ? url : nil
   }
 
   /// This process isn't listening yet, so whoever answers in its name is another.

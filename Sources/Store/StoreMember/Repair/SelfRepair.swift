@@ -111,6 +111,7 @@ struct SelfRepair: Sendable {
     if let refusal { throw StartFailure(refusal) }
     let urls: [String] = peerURLs
     guard !urls.isEmpty else { throw StartFailure("it knows no other member") }
+    if let url = await runningOriginal() { throw StartFailure("it is a copy of the member that runs at \(url)") }
     log.error(
       "this member's files are damaged; asking its peers for a repair: {error}", metadata: ["error": "\(damage)"])
     return try putAside(damage, as: kind, until: await barrier(from: urls))

@@ -29,9 +29,9 @@ extension OperatorDay {
       for peer in peers { if let found = try barrier(at: peer.peerURLs[0], for: site, as: standing) { return found } }
       return nil
     }
+    // No action starts an unforced copy beside its original, so nobody answers at `plan.formerURL`.
     switch plan.step {
-    // No action starts an unforced copy beside its original.
-    case .proceed, .lookForOriginal: break
+    case .proceed: break
     case .fork(let cause):
       let replacesParent: Bool = try barrierOfPeers() == nil
       history = try plan.fork(&recovered, by: cause, id: random.next() | 1, replacesParent: replacesParent, disk: disk)
