@@ -50,7 +50,7 @@ public struct ClusterRestore {
       try keys?.write(dataDirectory: staging.path)
       var history: HistoryRecord = history
       history.claim.storeCluster = MemberData(machine: staging.path).storeCluster
-      history.wasSpare = isSpare
+      (history.claim.revision, history.wasSpare) = (revision, isSpare)
       try history.save(directory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
       try SecretFiles(directory: staging.path + "/store").sync()
@@ -153,7 +153,7 @@ public struct ClusterRestore {
   /// - Returns: the folder that holds the old files; nil if there were none.
   private func swap(in new: [String], from staging: String, outdated: [String]) throws -> String? {
     let old = try (Array(new.reversed()) + outdated).filter { try Disk.isPresent("\(directory)/\($0)") }
-    func folder(_ time: Int64) -> String { "\(directory)/before-restore-\(time)" }
+    func folder(_ time: Int64) -> String { "\(directory)/\(OwnFiles.restorePrefix)\(time)" }
     var time = Timestamp.now.secondsSinceEpoch
     while access(folder(time), F_OK) == 0 { time += 1 }
     let aside = folder(time)

@@ -9,8 +9,8 @@ public struct OriginalCluster {
   public private(set) var servers: [String] = []
   /// The histories that it has had.
   public private(set) var claims: [HistoryClaim] = []
-  /// Whether the data directory holds a store that has no quorum without this machine.
-  public let needsThisMachine: Bool
+  /// Whether the data directory holds a member of a real cluster's store.
+  public let hasMember: Bool
   private let virtualServer: String?
   private let keys: ClusterKeys?
   /// The data directory's own machine; nil unless it belongs to that cluster.
@@ -25,9 +25,7 @@ public struct OriginalCluster {
     let folder: String = state.workerOf == nil ? directory : "\(directory)/\(state.firstNode?.folder ?? "")"
     let isSameCluster: Bool = NodeFiles.text(folder + "/pki/ca.crt") == keys?.files["ca.crt"]
     own = isSameCluster && !record.claim.isRehearsal ? state : nil
-    needsThisMachine =
-      !record.claim.isRehearsal && record.replacedBy == nil && !MemberData(machine: directory).isLost
-      && state.store?.peers.count ?? 0 < 2
+    hasMember = !record.claim.isRehearsal && record.replacedBy == nil && !MemberData(machine: directory).isLost
     servers.merge(stored + (backup.machine.map { $0.peerServers + [$0.apiServerURL].compactMap(\.self) } ?? []))
     if isSameCluster { servers.merge(record.formerServers) }
     if let own {

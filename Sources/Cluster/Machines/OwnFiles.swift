@@ -25,6 +25,8 @@ public struct OwnFiles {
 
   /// Begins the name of a folder with the files of a cluster that the machine has left without deleting them.
   public static let asidePrefix: String = "former-cluster-"
+  /// Begins the name of a folder with the files that a restore has replaced.
+  public static let restorePrefix: String = "before-restore-"
   /// Begins the names of the folders that a rehearsal's nodes have in place of the machine's real ones.
   public static let rehearsalPrefix: String = "node-rehearsal-"
 
@@ -116,7 +118,7 @@ public struct OwnFiles {
     let isNode = (try? MachineState(directory: directory))?.firstNode?.folder == ""
     let others = try Disk.list(directory).filter { name in
       Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
-        || ["node-", "apiserver-", "before-restore-", Self.asidePrefix, Self.rehearsalPrefix].contains {
+        || ["node-", "apiserver-", Self.restorePrefix, Self.asidePrefix, Self.rehearsalPrefix].contains {
           name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
         }
     }

@@ -47,9 +47,10 @@ struct VolumeWarnings {
     }
     let start: String = "start the cluster with --no-node and without workers"
     warn(
-      "THESE CLAIMS DON'T GET THEIR VOLUMES BACK, WHICH HAVE THE FILES OF ANOTHER CLAIM by now. Their pods will wait "
-        + "until you delete them and their claims. To avoid that, restore a later moment; or, if a volume has only its "
-        + "former claim's files, give --bind-volume VOLUME", parted)
+      "THESE CLAIMS DON'T GET THEIR VOLUMES BACK, since those have the files of another claim by now", parted,
+      then:
+        ". Their pods will wait until you delete them and their claims. To avoid that, restore a later moment. If a "
+        + "volume has only its former claim's files, name it with --bind-volume")
     warn("these volumes have the files of a later claim, so they come back released and retained", released)
     warn(
       "THESE CLAIMS WOULD READ AND CHANGE THE FILES OF ANOTHER CLAIM, which has had their volumes since. "
@@ -60,11 +61,16 @@ struct VolumeWarnings {
         + "Restore a later moment; or \(start), and reserve or undelete them first", freed)
     if let later {
       let kept: Set<String> = Set(withheld.map(\.key))
+      let volumes: [VolumeView] = later.volumes
+        .filter { restored.volumes[$0.key] == nil || kept.contains($0.key) && $0.value.isClaimed }.map(\.value)
+      let claim: Value = volumes.count == 1 ? volumes[0].claim : .null
+      let (name, namespace): (String, String) = (
+        claim["name"].string ?? "NAME", claim["namespace"].string ?? "NAMESPACE"
+      )
       add(
-        "these claims or their volumes were made later; their data stays, and "
-          + "'martlet undelete pvc NAME -n NAMESPACE --revision \(later.revision)' puts it back",
-        later.volumes.filter { restored.volumes[$0.key] == nil || kept.contains($0.key) && $0.value.isClaimed }
-          .map(\.value))
+        "these claims or their volumes were made later, and their data stays. "
+          + "'martlet undelete pvc \(name) -n \(namespace) --revision \(later.revision)' prints the manifests that put "
+          + "a claim back, and with the words 'namespace \(namespace)' those of a whole namespace", volumes)
     }
     // A node erases its trash also while the cluster is down, so the Node's inventory may be out of date.
     add(
@@ -92,8 +98,8 @@ struct VolumeWarnings {
     return object
   }
 
-  private mutating func warn(_ text: String, _ names: [String]) {
-    if !names.isEmpty { urgent.append("\(text): \(names.sorted().joined(separator: ", "))") }
+  private mutating func warn(_ text: String, _ names: [String], then remedy: String = "") {
+    if !names.isEmpty { urgent.append("\(text): \(names.sorted().joined(separator: ", "))\(remedy)") }
   }
 
   private mutating func add(_ text: String, _ volumes: [VolumeView]) {

@@ -24,14 +24,14 @@ struct DownCommand: AsyncParsableCommand {
 
   @Flag(
     name: [.short, .long],
-    help: "With --purge: don't ask on a terminal, and erase the real volumes beside a rehearsal too.")
+    help: "With --purge: don't ask on a terminal, and erase the real data beside a rehearsal too.")
   var yes: Bool = false
 
   func run() async throws {
     let directory = try DataDirectory.find(dataDir)
     let hasPeers = (try? MachineState(directory: directory))?.store?.peers.isEmpty == false
     if purge, !yes {
-      try Self.checkIsNoRehearsalBesideVolumes(in: directory)
+      try Self.checkIsNoRehearsalBesideRealData(in: directory)
       try Confirmation.ask { try Self.losses(in: directory, hasPeers: hasPeers) }
     }
     try await Teardown.stop(directory, disablesService: purge)
@@ -42,16 +42,17 @@ struct DownCommand: AsyncParsableCommand {
   }
 
   /// A purge ends a rehearsal on a spare machine, so an operator may well try it on one of the original's.
-  private static func checkIsNoRehearsalBesideVolumes(in directory: String) throws {
+  private static func checkIsNoRehearsalBesideRealData(in directory: String) throws {
     guard (try? HistoryRecord(directory: directory))?.hidesVolumes == true else { return }
     let count: Int = try TrashCommand.volumeFolders(in: directory)
       .filter { !$0.hasPrefix("\(directory)/\(OwnFiles.rehearsalPrefix)") }
       .map { try VolumeTrash(in: $0).liveVolumes().count + VolumeTrash(in: $0).entries().count }.reduce(0, +)
-    guard count > 0 else { return }
+    guard count > 0 || DisplacedStore(machine: directory) != nil else { return }
+    let what: String = count == 0 ? "a store and backups" : "\(count) volume\(count == 1 ? "" : "s")"
     let rejoin: String = HistoryAdvice(directory: directory).command("rejoin")
     throw StartFailure(
-      "beside its rehearsal, this machine has \(count) volume\(count == 1 ? "" : "s") of a real cluster, so nothing "
-        + "was changed. To end the rehearsal and keep the volumes, run \(rejoin). To erase them too, add --yes")
+      "beside its rehearsal, this machine has \(what) of a real cluster, so nothing was changed. To end only the "
+        + "rehearsal, run \(rejoin). To erase everything, add --yes")
   }
 
   private static func losses(in directory: String, hasPeers: Bool) throws -> [String] {

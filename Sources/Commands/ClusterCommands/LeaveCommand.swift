@@ -1,6 +1,7 @@
 import ArgumentParser
 import ClusterPlan
 import Machines
+import Primitives
 import Supervisor
 
 /// `martlet leave`: takes this machine out of its cluster.
@@ -26,6 +27,10 @@ struct LeaveCommand: AsyncParsableCommand {
     if local || (try? HistoryPlan(directory: directory))?.record.replacedBy != nil {
       try await Teardown.stop(directory, disablesService: true)
       return try MachineRemoval.leaveLocally(directory)
+    }
+    guard DisplacedStore(machine: directory) == nil else {
+      let rejoin: String = HistoryAdvice(directory: directory).command("rejoin")
+      throw StartFailure("this server of the real cluster runs a rehearsal; end that first with \(rejoin)")
     }
     try await MachineRemoval(directory: directory).leave { try await Teardown.stop(directory, disablesService: true) }
   }

@@ -31,6 +31,18 @@ import Testing
     #expect(twin.replaces(Self.restored) && !Self.restored.replaces(twin))
   }
 
+  @Test func aRestoreLetsThoseStartFirstThatAreAheadOrCannotHearIt() {
+    #expect(restore(nil, []).restoresAhead(of: "bb", calls: ["b": true, "c": true, "spare": true]) == ["b", "spare"])
+    #expect(restore(.forced, []).restoresAhead(of: "a", calls: ["b": true, "c": false]) == ["c"])
+    #expect(restore(.rehearsal, []).restoresAhead(of: "z", calls: ["b": false]).isEmpty)
+  }
+
+  @Test func aRestoreKnowsTheRevisionOfOneThatServes() {
+    var serving = Self.restored
+    serving.revision = 1_000_000_400
+    #expect(restore(.forced, [answer("b", serving.shared)]).claim.revision == 1_000_000_400)
+  }
+
   @Test func aRestoreWhoseAPIServerHadNotStartedYieldsToALaterOne() {
     var plan = HistoryPlan(restore(nil, []), storeCluster: "store-n", lastWrite: nil)
     plan.observed([], peers: [], now: 998)

@@ -46,6 +46,12 @@ public struct HistoryAdvice: Sendable {
     )
   }
 
+  /// For a rehearsal on one of the original's servers.
+  public var originalNeedsStore: String {
+    "no server of the original cluster has a quorum, and nothing was changed. To end this rehearsal and give the "
+      + "cluster this machine's former store back, run \(command("reinstate"))"
+  }
+
   public var memberIsLost: String {
     "This machine's member of the store has lost its data. To replace it and keep the volumes, run \(command("rejoin"))"
   }

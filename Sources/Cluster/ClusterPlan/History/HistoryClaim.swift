@@ -30,6 +30,8 @@ public struct HistoryClaim: Codable, Equatable, Sendable {
   public var ancestors: [String] = []
   /// When a restored cluster first started, in seconds since 1970, and later than its ancestors did. 0 for an original.
   public var since: Int64 = 0
+  /// The revision at which a restored store began, which a later restore must pass.
+  public var revision: Int64?
   /// The store's cluster ID, which every restore draws again. Unlike `id`, it is in the data of 0.3 too.
   public var storeCluster: String?
   /// The ids of the replacements that this history doesn't stand down for.
@@ -60,6 +62,7 @@ public struct HistoryClaim: Codable, Equatable, Sendable {
     // An original history may be begun again by the store's own tools, and its workers must go along.
     guard kind != .original else { return claim }
     (claim.id, claim.ancestors, claim.since, claim.storeCluster) = (id, ancestors, since, storeCluster)
+    claim.revision = revision
     return claim
   }
 

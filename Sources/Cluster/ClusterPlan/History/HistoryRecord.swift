@@ -58,7 +58,18 @@ public struct HistoryRecord: Codable, Equatable, Sendable {
     let earlier: [HistoryClaim] = (known + answers.compactMap(\.claim)).filter { !$0.isRehearsal }
     claim.ancestors.merge(earlier.flatMap(\.ancestors) + earlier.compactMap(\.id))
     (claim.id, claim.since, isFresh) = (id, (earlier.map(\.since).max() ?? 0) + 1, true)
+    // The restore passes this revision, and then records its own.
+    claim.revision = earlier.compactMap(\.revision).max()
     formerServers.merge(servers + answers.filter { $0.claim?.isRehearsal == false }.map(\.machine))
+  }
+
+  /// The machines that a freshly restored one lets start first, so that two restores never serve at the same time.
+  ///
+  /// - Parameter calls: for each machine that rings, whether it is still deciding, as this one is. Of two that decide
+  ///   and hear each other, the one with the lower URL goes first.
+  public func restoresAhead(of own: String, calls: [String: Bool]) -> [String] {
+    guard isFresh, !claim.isRehearsal else { return [] }
+    return calls.filter { url, isDeciding in !isDeciding || url < own || !formerServers.contains(url) }.keys.sorted()
   }
 
   /// Whether the machine's nodes get folders of their own, because its volumes and trash may be the original's.

@@ -29,11 +29,14 @@ public struct MachineRejoin {
           state, record, hasLostMember: hasLostMember, given: given?.description, answers: answers,
           advice: HistoryAdvice(directory: directory))
       } catch {
-        if deadline == nil, !answers.contains(where: \.isInUse) {
-          say("waiting for a server that has a quorum")
-          deadline = .now + Self.timeout
+        if answers.contains(where: \.isInUse) { throw error }
+        if deadline == nil { say("waiting for a server that has a quorum") }
+        deadline = deadline ?? .now + Self.timeout
+        if let deadline, .now >= deadline {
+          // The original may lack its quorum because of this very rehearsal.
+          guard DisplacedStore(machine: directory) != nil else { throw error }
+          throw StartFailure(HistoryAdvice(directory: directory).originalNeedsStore)
         }
-        guard let deadline, .now < deadline, !answers.contains(where: \.isInUse) else { throw error }
       }
       try await Task.sleep(for: .seconds(1))
     }
@@ -92,10 +95,14 @@ public struct MachineRejoin {
     }
   }
 
-  /// Undoes a standing down, and the mark of a copy.
+  /// Undoes a standing down, the mark of a copy, and a rehearsal that has displaced a store.
   ///
-  /// - Returns: false if the machine had neither.
+  /// - Returns: false if the machine had none of these.
   public func reinstate() throws -> Bool {
+    if let displaced = DisplacedStore(machine: directory) {
+      try displaced.putBack()
+      return true
+    }
     let wasCopy: Bool = try CopyMark.remove(in: directory)
     var record: HistoryRecord = try self.record()
     guard record.replacedBy != nil || record.rejoins != nil else { return wasCopy }

@@ -9,6 +9,8 @@ import Primitives
 /// the sender's API server for its claim, over TLS.
 final class Doorbell: Sendable {
   private static let message: [UInt8] = Array("martlet history\n".utf8)
+  /// Takes the place of `message`, at the same length, while a restore's first start decides whether to go ahead.
+  private static let deciding: [UInt8] = Array("martlet restore\n".utf8)
   /// The most datagrams that one look reads, and the most callers that it returns.
   private static let most: (datagrams: Int, callers: Int) = (1_024, 8)
 
@@ -26,17 +28,17 @@ final class Doorbell: Sendable {
     socket = Descriptor(owning: number)
   }
 
-  func ring(_ url: String) {
+  func ring(_ url: String, isDeciding: Bool) {
     guard let server = Kubeconfig.Server(url: url), let address = IPAddress(server.host),
       let port = UInt16(exactly: server.port)
     else { return }
-    let number: Int32 = socket.number
-    _ = address.withSocketAddress(port: port) { sendto(number, Self.message, Self.message.count, 0, $0, $1) }
+    let (number, message): (Int32, [UInt8]) = (socket.number, isDeciding ? Self.deciding : Self.message)
+    _ = address.withSocketAddress(port: port) { sendto(number, message, message.count, 0, $0, $1) }
   }
 
-  /// The API servers of the machines that have rung since the last look.
-  func callers() -> [String] {
-    var callers: Set<String> = []
+  /// The API servers of the machines that have rung since the last look, and whether each was still deciding.
+  func calls() -> [String: Bool] {
+    var calls: [String: Bool] = [:]
     var bytes: [UInt8] = [UInt8](repeating: 0, count: Self.message.count)
     let number: Int32 = socket.number
     for _ in 0..<Self.most.datagrams {
@@ -44,14 +46,16 @@ final class Doorbell: Sendable {
       let isRead: Bool = IPAddress(0, isV6: true).withSocketAddress { place, size in
         var size: socklen_t = size
         let count: Int = recvfrom(number, &bytes, Self.message.count, 0, place, &size)
-        if count == Self.message.count, bytes == Self.message, let address = IPAddress(socketAddress: place) {
+        if count == Self.message.count, [Self.message, Self.deciding].contains(bytes),
+          let address = IPAddress(socketAddress: place)
+        {
           let port: UInt16 = UnsafeRawPointer(place).load(fromByteOffset: 2, as: UInt16.self).bigEndian
-          callers.insert("https://\(address.urlHost):\(port)")
+          calls["https://\(address.urlHost):\(port)"] = bytes == Self.deciding
         }
         return count >= 0
       }
       if !isRead { break }
     }
-    return Array(callers.shuffled().prefix(Self.most.callers))
+    return Dictionary(uniqueKeysWithValues: calls.shuffled().prefix(Self.most.callers).map { ($0.key, $0.value) })
   }
 }

@@ -6,7 +6,7 @@ struct HistoryGate: Part {
   let processes: ProcessTable
   let watch: HistoryWatch
 
-  func start() async throws { try await watch.start() }
+  func start() async throws { try await watch.start(isStopping: processes.isStopping) }
 
   func waitUntilReady() async throws {
     guard watch.isCutOff else { return }

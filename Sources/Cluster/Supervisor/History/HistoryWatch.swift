@@ -20,6 +20,8 @@ final class HistoryWatch: Sendable {
     static let ring: Duration = .seconds(1)
     /// How long a machine that knows no serving peer listens before it starts. It hears at least one ring.
     static let listening: Duration = .milliseconds(1_200)
+    /// How long a restore's first start waits for another restore to serve.
+    static let otherRestore: Duration = .seconds(45)
     static let firstAttempts: Int = 2
     /// The pause between two rounds while something is going on, and otherwise.
     static let pause: (eager: Duration, quiet: Duration) = (.seconds(2), .seconds(6))
@@ -37,6 +39,8 @@ final class HistoryWatch: Sendable {
     /// Whether the parts must start again: a worker's were started for another history or other servers.
     var isOutdated: Bool = false
     var isQuiet: Bool = false
+    /// Whether the first round has yet to end.
+    var isDeciding: Bool = true
     /// Nil once the silence was reported.
     var lastAnswer: ContinuousClock.Instant? = .now
   }
@@ -86,7 +90,7 @@ final class HistoryWatch: Sendable {
   // MARK: Life
 
   /// Runs the first round, and begins the others.
-  func start() async throws {
+  func start(isStopping: () -> Bool) async throws {
     // An external store is restored by its own tools.
     guard shape.options.foreignStore == nil else { return }
     describeMachine()
@@ -94,8 +98,15 @@ final class HistoryWatch: Sendable {
       let doorbell: Doorbell? = Doorbell(address: shape.address, port: shape.apiPorts[0])
       state.withLock { $0.doorbell = doorbell }
     }
+    let ringing: Task<Void, any Error> = Task { try await keepRinging() }
+    state.withLock { $0.tasks = [ringing] }
     let listened: ContinuousClock.Instant = .now + Limits.listening
     let answers: [ServerAnswer] = await round(isStoreRunning: false)
+    if record.isFresh, !record.claim.isRehearsal, !otherServers.isEmpty {
+      try await Task.sleep(until: listened)
+      try await waitForOtherRestores(isStopping: isStopping)
+    }
+    state.withLock { $0.isDeciding = false }
     try check()
     if shape.state.store?.peers.isEmpty == false,
       !answers.contains(where: { $0.claim.map(record.claim.isSame) ?? true })
@@ -103,8 +114,27 @@ final class HistoryWatch: Sendable {
       try await Task.sleep(until: listened)
       try await answerCalls(isStoreRunning: false)
     }
-    let tasks: [Task<Void, any Error>] = [Task { try await keepAsking() }, Task { try await keepRinging() }]
-    state.withLock { $0.tasks = tasks }
+    let asking: Task<Void, any Error> = Task { try await keepAsking() }
+    state.withLock { $0.tasks.append(asking) }
+  }
+
+  private var otherServers: [String] { record.formerServers.filter { $0 != shape.apiServerURL } }
+
+  /// A restore that waits here finds the other one in use, like any restore beside a running cluster.
+  private func waitForOtherRestores(isStopping: () -> Bool) async throws {
+    let deadline: ContinuousClock.Instant = .now + Limits.otherRestore
+    var named: [String] = []
+    while .now < deadline {
+      if isStopping() { throw CancellationError() }
+      let ahead: [String] = record.restoresAhead(of: shape.apiServerURL ?? "", calls: calls())
+      if ahead.isEmpty { return }
+      if named.isEmpty {
+        say("waiting for another restore, which starts at {servers}", metadata: ["servers": "\(ahead.flagValue)"])
+      }
+      named = ahead
+      if await round(ahead, isStoreRunning: false).contains(where: \.isInUse) { return }
+      try await Task.sleep(for: Limits.listening)
+    }
   }
 
   /// Runs a round now if a machine has rung.
@@ -136,7 +166,8 @@ final class HistoryWatch: Sendable {
     update { $0.stopped() }
   }
 
-  private func callers() -> [String] { state.withLock { $0.doorbell?.callers() ?? [] } }
+  private func calls() -> [String: Bool] { state.withLock { $0.doorbell?.calls() ?? [:] } }
+  private func callers() -> [String] { Array(calls().keys) }
 
   private func keepAsking() async throws {
     var last: ContinuousClock.Instant = .now
@@ -150,11 +181,13 @@ final class HistoryWatch: Sendable {
   }
 
   private func keepRinging() async throws {
-    while [.replacement, .forced].contains(record.claim.kind), HistoryRecord.now - record.claim.since < Limits.ringing {
-      let servers: [String] = record.formerServers.filter { $0 != shape.apiServerURL }
+    while [.replacement, .forced].contains(record.claim.kind),
+      record.isFresh || HistoryRecord.now - record.claim.since < Limits.ringing
+    {
+      let servers: [String] = otherServers
       if servers.isEmpty { return }
       state.withLock { state in
-        if !state.plan.record.isFresh { for url in servers { state.doorbell?.ring(url) } }
+        for url in servers { state.doorbell?.ring(url, isDeciding: state.isDeciding && state.plan.record.isFresh) }
       }
       try await Task.sleep(for: Limits.ring)
     }

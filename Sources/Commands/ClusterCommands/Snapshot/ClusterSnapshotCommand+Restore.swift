@@ -127,7 +127,9 @@ extension ClusterSnapshotCommand {
           // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
           let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]
           let used: Int64 = RevisionBump.highestRevision(in: sources.flatMap { $0?.catalogs ?? [] })
-          restore.bump = bumpRevision ?? RevisionBump.clearing(max(used, replaced), from: revision)
+          restore.bump =
+            bumpRevision
+            ?? RevisionBump.clearing(max(used, replaced, restore.history.claim.revision ?? 0), from: revision)
           report(try restore.install(backup), of: restore)
         }
       }

@@ -26,10 +26,10 @@ struct RestoreIntent: ParsableArguments {
     let original: OriginalCluster = OriginalCluster(backup, servers: servers, directory: directory)
     let answers: [ServerAnswer] = await original.ask(isRunningHere: isRunning)
     // A rehearsal ends by rejoining the original, which must then have a quorum.
-    if rehearse, original.needsThisMachine, !answers.contains(where: \.isInUse) {
+    if rehearse, original.hasMember, !answers.contains(where: \.isInUse) {
       throw StartFailure(
-        "a rehearsal would displace the store in \(directory), and its cluster can't run without it; nothing was "
-          + "changed. Rehearse on a spare machine")
+        "a rehearsal would displace the store in \(directory), and no other machine of its cluster has a quorum; "
+          + "nothing was changed. Start this machine again, and rehearse on a spare one")
     }
     let record: HistoryRecord = HistoryRecord(
       restoring: replace ? .forced : rehearse ? .rehearsal : nil,
@@ -42,9 +42,13 @@ struct RestoreIntent: ParsableArguments {
         "This is a REHEARSAL\(serving.isEmpty ? "" : ": the cluster still serves at \(serving)"). It takes no "
           + "virtual IP, reaches no node of the original, and takes no backups."
           + (rehearse ? "" : " To replace the cluster, stop its machines first, or give --replace.")
+      case .forced where serving.isEmpty:
+        "This replaces the cluster. Its machines stand down once this one has started."
       case .forced:
-        "This replaces the cluster\(serving.isEmpty ? "" : ", which still serves at \(serving)"). Its machines "
-          + "stand down once this one has started."
+        "This replaces the cluster, which still serves at \(serving). Its machines stand down once this one has "
+          + "started. EVERY WRITE AFTER THE BACKUP'S MOMENT IS LOST. This machine's store and archive may lack the "
+          + "newest ones, so the figures above and --to-latest may leave them out. To keep them, run 'martlet snapshot "
+          + "save' on a server that serves, and restore that file."
       case .replacement, .original:
         "This replaces the cluster: no other machine of it answers with a quorum. Those that return stand down."
       }

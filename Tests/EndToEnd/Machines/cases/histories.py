@@ -244,19 +244,36 @@ class RestoresOnEveryServer(ThreeAndAWorker):
         for host in servers:
             host.launch(["martlet", "up"])
 
-        def going_on() -> list[Host]:
-            return [host for host in servers if not re.search(f"{STOOD_DOWN}|as a REHEARSAL", host.service.text)]
-
-        wait_until("two of them give way", lambda: len(going_on()) == 1)
-        (winner,) = going_on()
-        winner.service.wait_for_text(CLUSTER_READY)
-        self.assertNotIn(SPLIT, winner.service.text)
+        for host in servers:
+            host.service.wait_for_text(CLUSTER_READY)
+        # One that had stood down instead would have lost the writes that it took meanwhile.
+        (winner,) = (host for host in servers if "as a REHEARSAL" not in host.service.text)
         write(winner, "kept")
         for host in servers:
             if host is not winner:
                 rejoin(host)
         self.assert_whole()
         self.assertEqual([has(host, "kept") for host in servers], [True] * 3)
+
+    def test_a_rehearsal_takes_no_needed_store_and_gives_back_the_one_that_it_took(self):
+        a, b, c = self.cluster.control_plane
+        backup = a.machine.disk / "backup.tar"
+        command(c, "down")
+        for _ in range(2):
+            command(c, "snapshot", "restore", backup, "--rehearse")
+            c.up()
+            command(c, "down")
+        write(a, "meanwhile")
+        command(b, "down")
+        wait_until("the quorum is lost", lambda: a.kubectl("get", "--raw=/readyz", "--request-timeout=3s", check=False).status)
+        refusal = b.martlet("snapshot", "restore", backup, "--rehearse", "--data-dir", b.data, check=False)
+        self.assertIn("nothing was changed", refusal.errors)
+        self.assertIn("martlet reinstate", c.martlet("rejoin", "--data-dir", c.data, check=False).errors)
+        command(c, "reinstate")
+        c.up()
+        self.assertTrue(has(c, "meanwhile"))
+        b.up()
+        self.assert_whole()
 
 
 class ReusedVolumes(Case):
@@ -292,7 +309,7 @@ class ReusedVolumes(Case):
         host.up()
         wait_until("the pod waits", lambda: re.search("not bound", host.kubectl("get", "events", "-n", "first").output))
         self.assertEqual(host.containers(), set())
-        revision = re.search(r"undelete pvc NAME -n NAMESPACE --revision (\d+)", said)[1]
+        revision = re.search(r"undelete pvc data -n second --revision (\d+)", said)[1]
         manifests = host.machine.disk / "claim.yaml"
         manifests.write_text(command(host, "undelete", "pvc", "data", "-n", "second", "--revision", revision))
         host.kubectl("apply", "-f", str(manifests))
