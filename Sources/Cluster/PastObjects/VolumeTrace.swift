@@ -85,6 +85,13 @@ extension VolumeHistory {
     }
   }
 
+  /// Whether a volume had its present claim by a revision.
+  func hasArchived(_ volume: VolumeView, through revision: Int64) -> Bool {
+    (volume.claimUID.flatMap { claimed[$0] } ?? []).contains { index in
+      records[index].versions.contains { $0.claimUID == volume.claimUID && $0.revision <= revision }
+    }
+  }
+
   /// In the order of their steps.
   private func stays(in indexes: [Int]) -> [Stay] {
     indexes.flatMap { index -> [Stay] in

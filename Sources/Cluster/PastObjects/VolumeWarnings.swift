@@ -67,10 +67,17 @@ struct VolumeWarnings {
       let (name, namespace): (String, String) = (
         claim["name"].string ?? "NAME", claim["namespace"].string ?? "NAMESPACE"
       )
+      // After a power cut, the archive ends a little before the store.
+      let revision: Int64 = min(later.revision, history.end.revision)
+      let isArchived: (VolumeView) -> Bool = { history.hasArchived($0, through: revision) }
       add(
         "these claims or their volumes were made later, and their data stays. "
-          + "'martlet undelete pvc \(name) -n \(namespace) --revision \(later.revision)' prints the manifests that put "
-          + "a claim back, and with the words 'namespace \(namespace)' those of a whole namespace", volumes)
+          + "'martlet undelete pvc \(name) -n \(namespace) --revision \(revision)' prints the manifests that put "
+          + "a claim back, and with the words 'namespace \(namespace)' those of a whole namespace",
+        volumes.filter(isArchived))
+      add(
+        "the data of these newer claims stays on their volumes, but no archive has their manifests",
+        volumes.filter { !isArchived($0) })
     }
     // A node erases its trash also while the cluster is down, so the Node's inventory may be out of date.
     add(

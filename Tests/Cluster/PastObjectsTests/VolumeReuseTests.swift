@@ -212,7 +212,7 @@ import Testing
     #expect(previews[1].warnings[0].hasSuffix("released and retained: v (since used by payroll/data)"))
     for preview in previews {
       #expect(preview.withheldVolumes.map { VolumeView($0.object).claimUID } == ["payroll-1"])
-      #expect(preview.warnings.dropFirst().map { $0.contains("martlet undelete pvc") } == (isOffered ? [] : [true]))
+      #expect(preview.warnings.dropFirst().map { $0.contains("payroll/data") } == (isOffered ? [] : [true]))
     }
     let warnings = [bound, free].map {
       RestorePreview(restoring: $0, over: story.outline, volumes: history, forced: ["v"]).warnings
@@ -235,6 +235,20 @@ import Testing
     #expect(volume.reclaimPolicy == "Retain" && !volume.isClaimed)
     story.restore([volume])
     #expect(story.undelete("payroll-1").boundTo == "v")
+  }
+
+  @Test func aRestoreNamesOnlyAnArchivedRevisionForLaterClaims() {
+    var story = VolumeStory()
+    let earlier = story.outline
+    story.create("w", .provisioned, at: "second")
+    story.bind("mail-1", to: "w")
+    let archived = story.revision
+    story.isArchiving = false
+    story.create("x", .provisioned, at: "third")
+    story.bind("wiki-1", to: "x")
+    let warnings = RestorePreview(restoring: earlier, over: story.outline, volumes: story.returns.history).warnings
+    #expect(warnings[0].contains("--revision \(archived)'") && warnings[0].hasSuffix(": mail/data (w)"))
+    #expect(warnings[1].hasSuffix("no archive has their manifests: wiki/data (x)"))
   }
 
   @Test func aRestoreWithholdsNoVolumeFromItsOwnNameOrForAnEarlierUse() {
