@@ -8,7 +8,7 @@ import Replica
 /// Such a member's flags name nobody whom it could ask. But the members that were added later keep dialling it.
 public enum FormerPeers {
   /// Twice the longest pause between two of a peer's attempts to dial.
-  private static let timeout: TimeAmount = Limits.longestRetry * 2
+  public static let timeout: Duration = Duration(Limits.longestRetry * 2)
 
   /// Listens at the member's peer addresses, and returns the first member that calls it as a peer; nil if none does in
   /// time. An address that can't be bound is left out: the member reports that when it starts.
@@ -29,7 +29,7 @@ public enum FormerPeers {
         listeners.append(listener)
       }
     }
-    loop.scheduleTask(in: listeners.isEmpty ? .zero : timeout) { call.succeed(nil) }
+    loop.scheduleTask(in: listeners.isEmpty ? .zero : TimeAmount(timeout)) { call.succeed(nil) }
     let hello: PeerHello? = try? await call.futureResult.get()
     for listener in listeners { try? await listener.close().get() }
     return hello.map { ($0.from, $0.urls) }

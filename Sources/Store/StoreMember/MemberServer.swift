@@ -210,12 +210,16 @@ public struct MemberServer {
     }
     if !move.followsEtcd { try await listen() }
 
+    // No other machine reaches a lone member of `martlet up`.
+    let callsEnd: ContinuousClock.Instant? =
+      historyGuard.isLoneCopy && !Supervision.isSupervised ? .now + FormerPeers.timeout : nil
     let archives: MemberArchives = MemberArchives(configuration, replica: replica, log: log)
     let announcement = Task {
       do {
         try await Readiness.announce(replica, log: log) {
           try await move.waitForCutOver(replica, listen: listen)
           if waitsForArchive { await archives.waitUntilBegun() }
+          if let callsEnd { try await Task.sleep(until: callsEnd) }
           server.serve()
         }
       } catch {

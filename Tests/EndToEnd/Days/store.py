@@ -455,6 +455,8 @@ def found_again(day: StoreDay, cluster: Cluster) -> None:
         day.take_out(cluster, any_member(day, cluster))
     founders = cluster.running
     day.stop_all(cluster)
+    for member in cluster.members:
+        member.has_vote = member in founders
     for founder in founders:
         day.move_data_away(founder)
         founder.initial_cluster, founder.is_joining = member_list(cluster.members), False

@@ -70,8 +70,7 @@ class StoreDay(Operator):
     def boot(self, cluster: Cluster, machines: list[Machine], may_leave_one: bool = False) -> None:
         """Starts machines in this or any order, together or one by one. The last may stay off, if a majority runs."""
         order, is_slow = self.shuffled(machines) if self.chance(0.6) else list(machines), self.chance(0.6)
-        # Members.md says that a new member counts towards the quorum only once it has caught up.
-        voters = [machine for machine in cluster.running + order[:-1] if machine.data.exists() or not machine.is_joining]
+        voters = [machine for machine in cluster.running + order[:-1] if machine.has_vote]
         if may_leave_one and self.chance(0.35) and cluster.is_majority(len(voters)):
             self.note(f"   {order.pop()} stays off")
         for count, machine in enumerate(order, start=1):
@@ -167,7 +166,7 @@ class StoreDay(Operator):
         cluster.check_agreement(reads)
         for member in reads:
             member.holds, member.exits = settled, []
-            member.is_sound = member.has_run_since_check = True
+            member.is_sound = member.has_run_since_check = member.has_vote = True
             member.peers = {peer.address for peer in cluster.members}
             self.entries.pop(member, None)
 

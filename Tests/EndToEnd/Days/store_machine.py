@@ -66,6 +66,8 @@ class Machine:
         # A sound member has served at a check, and the operator has since touched neither its data nor its membership.
         self.is_sound = False
         self.has_run_since_check = False
+        # A member that was only announced, or left out of a restore or a founding, has no vote until it has served.
+        self.has_vote = True
         # The exits since the machine was switched on, without the one that the operator caused.
         self.exits: list[Exit] = []
         self.switched_on = 0.0

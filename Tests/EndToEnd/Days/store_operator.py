@@ -172,6 +172,8 @@ class Operator(Day):
         snapshot.restores += 1
         if snapshot.restores > 1 and not flags:
             flags = (f"--bump-revision={snapshot.restores * 10**9}",)
+        for founder in founders:
+            founder.has_vote = False
         for machine in machines:
             self.restore_member(machine, founders, snapshot.holds, str(snapshot.path), *flags)
 
@@ -179,6 +181,7 @@ class Operator(Day):
         self.move_data_away(machine)
         self.note(f"   restore {machine} for {founders}: {' '.join(source).replace(f'{self.folder}/', '')}")
         machine.initial_cluster, machine.is_joining, machine.holds = member_list(founders), False, holds
+        machine.has_vote = True
         return self.must(
             machine.binary, "util", "snapshot", "restore", *source, "--name", machine.member_name,
             "--data-dir", machine.data, "--initial-cluster", machine.initial_cluster,
@@ -221,7 +224,7 @@ class Operator(Day):
             return settings
 
         settings = self.wait("a command fails", f"{cluster} adds {machine}", attempt)
-        machine.initial_cluster, machine.is_joining = settings[1], True
+        machine.initial_cluster, machine.is_joining, machine.has_vote = settings[1], True, False
         if machine not in cluster.members:
             cluster.members.append(machine)
 

@@ -49,6 +49,20 @@ import Testing
     #expect(try !plan(openUsed(members: 1), isOriginal: false).mayRepeatTerms)
   }
 
+  @Test(arguments: [true, false]) func aLoneCopyStandsDownForALaterMemberOfItsHistory(isOriginal: Bool) throws {
+    let plan = try plan(openUsed(members: 1), isOriginal: isOriginal)
+    var historyGuard = plan.makeGuard(in: plan.history, process: 1, electionTimeout: .seconds(1))
+    func call(from history: ClusterHistory) {
+      let standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(2)), history: history)
+      _ = historyGuard.meet(
+        .init(peer: NodeID(2), standing: standing, isDialled: false, isAddressed: true, isFoundedOtherwise: false))
+    }
+    call(from: ClusterHistory(.copy, id: 4, ancestors: [plan.history.id]))
+    #expect(historyGuard.verdict == nil)
+    call(from: plan.history)
+    #expect(historyGuard.verdict == (isOriginal ? nil : .outgrown))
+  }
+
   @Test func aSalvagedMemberAtAnotherURLLooksForItsOriginalToo() throws {
     let opened = try openUsed()
     try HistoryFiles(in: "/m", on: files).beginSalvage()

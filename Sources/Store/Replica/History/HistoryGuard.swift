@@ -21,8 +21,10 @@ import Primitives
 //
 // A peer of the member's own history that serves, or has outlived the successor, keeps the member from standing down.
 //
-// The one call that counts comes from a serving cluster, to a founder that it has seen run and that has never served
-// with a peer. Such a founder has lost its disk and begun again from its flags, which may name no address to dial.
+// Two calls count, since a lone member has no address to dial. One comes from a serving cluster, to a founder that it
+// has seen run and that has never served with a peer: that founder has lost its disk, and begun again from its flags.
+// The other comes from an unknown member of the same history, to a copy that has just been put in place: that copy is
+// from before its cluster grew.
 //
 // What is left out: threads, clocks and I/O, which belong to `HistoryKeeper` and to the simulator.
 
@@ -67,6 +69,8 @@ public struct HistoryGuard: Sendable {
     case foundedAgain(beside: ClusterHistory)
     /// The member's log is empty, but its cluster has seen it run.
     case wiped
+    /// The member's files are a copy from before its cluster had other members.
+    case outgrown
     /// Another process runs as this member, at the URL that the cluster has for it.
     case superseded(at: String)
 
@@ -76,7 +80,7 @@ public struct HistoryGuard: Sendable {
       switch self {
       case .replaced(let other, _), .foundedAgain(let other): other.id
       case .outnumbered(let other): other?.id
-      case .wiped, .superseded: 0
+      case .wiped, .outgrown, .superseded: 0
       }
     }
 
@@ -117,6 +121,10 @@ public struct HistoryGuard: Sendable {
   private var now: Instant = .origin
   /// Whether the member's cluster has ever had another member.
   private var hasHadPeers: Bool
+  /// Whether the files may be a copy, and name no peer. The member then gives peers a moment to call before it serves.
+  public private(set) var isLoneCopy: Bool
+  /// The members that the log had removed at the start.
+  private let removed: Set<NodeID>
   /// The members that this one has dialled, and is connected to.
   private var connected: Set<NodeID> = []
   /// The members at whose addresses the last answer came from a related history.
@@ -129,15 +137,15 @@ public struct HistoryGuard: Sendable {
 
   /// - Parameters:
   ///   - hasEmptyLog: see `RecoveredReplica.hasEmptyLog`.
-  ///   - hasHadPeers: whether the cluster has had other members than these.
+  ///   - removed: the cluster's former members.
   ///   - process: see `MemberStanding.process`.
   public init(
     _ identity: ClusterIdentity, history: ClusterHistory, members: [ClusterMember], hasEmptyLog: Bool,
-    hasHadPeers: Bool = false, process: UInt64, electionTimeout: Duration
+    removed: Set<NodeID> = [], isLoneCopy: Bool = false, process: UInt64, electionTimeout: Duration
   ) {
     (self.identity, self.history, self.members) = (identity, history, members)
     (self.hasEmptyLog, self.process, self.electionTimeout) = (hasEmptyLog, process, electionTimeout)
-    self.hasHadPeers = hasHadPeers || members.count > 1
+    (self.removed, self.isLoneCopy, hasHadPeers) = (removed, isLoneCopy, !removed.isEmpty || members.count > 1)
   }
 
   /// Whether the member reads its peers' messages.
@@ -186,7 +194,7 @@ public struct HistoryGuard: Sendable {
       history.follow(logged: status.history)
       members = status.members
     }
-    hasHadPeers = hasHadPeers || members.count > 1
+    if members.count > 1 { (hasHadPeers, isLoneCopy) = (true, false) }
     foreignPeers = foreignPeers.filter { $0.value.advanced(by: Self.foreignMemory) > now }
     foreignMembers.formIntersection(foreignPeers.keys)
     settleChallenge()
@@ -199,6 +207,12 @@ public struct HistoryGuard: Sendable {
     let own: MemberStanding = standing(for: meeting.peer)
     let isShared: Bool = meeting.standing.map(own.sharesHistory) ?? !history.leftBehind.contains(meeting.peer)
     guard isShared, !meeting.isFoundedOtherwise else { return refuse(meeting, own: own) }
+    if isLoneCopy, meeting.peer != identity.member, !removed.contains(meeting.peer),
+      meeting.isAddressed || meeting.standing.map(listsThisAddress) == true
+    {
+      verdict = .outgrown
+      return .refused("member \(identity.member) is a copy from before its cluster grew")
+    }
     // Other checks refuse a wrong address, and a stranger must not teach this member its history.
     guard meeting.isAddressed else { return .admitted }
     foreignPeers[meeting.peer] = nil

@@ -30,7 +30,8 @@ public struct HistoryStartPlan: Sendable {
   public private(set) var mayRepeatTerms: Bool
   /// The newest member list. Unlike `RecoveredReplica.roster`, it has no member that the log removes.
   private var members: [ClusterMember]
-  private var hasHadPeers: Bool
+  private var removed: [NodeID]
+  private var isLoneCopy: Bool
   private let hasEmptyLog: Bool
   private let identity: ClusterIdentity
 
@@ -61,8 +62,9 @@ public struct HistoryStartPlan: Sendable {
       newestPeers + peers(among: logged.members).filter { peer in !newestPeers.contains { $0.id == peer.id } }
     // A forced member has left behind what it saved before.
     members = logged.members.count == 1 ? logged.members : later ?? logged.members
-    (hasHadPeers, hasEmptyLog, identity) = (!logged.removed.isEmpty, recovered.hasEmptyLog, disk.identity)
-    mayRepeatTerms = !isOriginal && !newestPeers.isEmpty && !recovered.hasEmptyLog && !recovered.isRepairing
+    (removed, hasEmptyLog, identity) = (Array(logged.removed), recovered.hasEmptyLog, disk.identity)
+    let mayBeCopy: Bool = !isOriginal && !recovered.hasEmptyLog && !recovered.isRepairing
+    (mayRepeatTerms, isLoneCopy) = (mayBeCopy && !newestPeers.isEmpty, mayBeCopy && newestPeers.isEmpty)
 
     let forgotPeers: Bool = membership.voters == [own] && later != nil && newestPeers.contains { !$0.isLearner }
     let isSalvaged: Bool = try files.isSalvaged()
@@ -97,7 +99,7 @@ public struct HistoryStartPlan: Sendable {
     try HistoryFiles(in: disk.directory, on: disk.fileSystem).begin(fork, of: identity)
     let removed: [ClusterMember] = try recovered.standAlone(in: id, disk: disk)
     let logged: ClusterState = recovered.state().cluster
-    (members, hasHadPeers, mayRepeatTerms) = (logged.members, !logged.removed.isEmpty, false)
+    (members, self.removed, mayRepeatTerms, isLoneCopy) = (logged.members, Array(logged.removed), false, false)
     return (fork, removed)
   }
 
@@ -116,7 +118,8 @@ public struct HistoryStartPlan: Sendable {
   /// The guard of the member that now starts in `history`.
   public func makeGuard(in history: ClusterHistory, process: UInt64, electionTimeout: Duration) -> HistoryGuard {
     HistoryGuard(
-      identity, history: history, members: members, hasEmptyLog: hasEmptyLog, hasHadPeers: hasHadPeers,
+      identity, history: history, members: members, hasEmptyLog: hasEmptyLog, removed: Set(removed),
+      isLoneCopy: isLoneCopy,
       process: process, electionTimeout: electionTimeout)
   }
 }

@@ -25,6 +25,7 @@ struct HistoryAdvice {
       return "it has founded a cluster alone, but belongs to one that serves, in \(other). It has probably lost its "
         + "data directory. The writes that it has acknowledged since are only in its own files"
     case .superseded(let url): return "a copy of it has taken its place in the cluster, and runs at \(url)"
+    case .outgrown: return "its data directory is a copy from before its cluster had other members, and those still run"
     case .wiped: return "it has already been bootstrapped, but its data directory was empty or newly restored"
     }
   }

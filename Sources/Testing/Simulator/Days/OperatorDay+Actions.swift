@@ -26,6 +26,8 @@ extension OperatorDay {
     case salvage
     /// Copies of all members are put back, the newest last.
     case putBack
+    /// The first member gets a copy back from when it was alone.
+    case putBackLoneCopy
   }
 
   /// - Returns: false if the cluster isn't in the state for this action.
@@ -43,6 +45,7 @@ extension OperatorDay {
     case .wipeOne: try wipe(one, beside: others)
     case .salvage: return try salvage(one, beside: others)
     case .putBack: try putBack(newest: one, after: others)
+    case .putBackLoneCopy: return try putBackLoneCopy()
     }
     return true
   }
@@ -54,6 +57,11 @@ extension OperatorDay {
     production = Array(sites.prefix(random.oneIn(2) ? 1 : 3))
     try prepare(production, as: production, from: nil)
     try start(production)
+    if production.count == 1, var data = production[0].data {
+      try write(at: production)
+      (data.disk, data.isCopy) = (data.disk.durableImage(), true)
+      loneCopy = data
+    }
     try mend()
   }
 
@@ -301,6 +309,19 @@ extension OperatorDay {
     try start(others)
     try write(at: others)
     try start(member)
+    return true
+  }
+
+  private func putBackLoneCopy() throws -> Bool {
+    let first: SimulatedSite = sites[0]
+    guard let copy = loneCopy.take(), first.data?.line == copy.line, production.contains(where: { $0 === first }) else {
+      return false
+    }
+    stop(first)
+    (production, givenUp, first.data) = (production.filter { $0 !== first }, [first], copy)
+    try write(at: production)
+    try start(first)
+    try wait(for: "\(first.url) to stand down") { first.hasStoodDown }
     return true
   }
 

@@ -33,6 +33,8 @@ public final class OperatorDay {
   var ledger: [UInt64] = []
   /// The sites whose members may stop by themselves during the current action.
   var givenUp: [SimulatedSite] = []
+  /// The first member's data from when it was alone, until it is put back.
+  var loneCopy: SimulatedSite.Data?
   let snapshotCount: UInt64?
   private var lastNumber: UInt64 = 100
   private let trace: (@Sendable (String) -> Void)?
