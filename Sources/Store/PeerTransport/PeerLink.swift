@@ -261,6 +261,7 @@ final class PeerLink: @unchecked Sendable {
       isAddressed: answer.code != .foreignCluster && answer.code != .wrongMember,
       isFoundedOtherwise: answer.code == .foreignFounding)
     meeting.isAtListedAddress = directory.urls(of: id).compactMap(PeerAddress.init).contains(address)
+    meeting.loggedURLs = directory.roster.members.first { $0.id == id }?.peerURLs
     return settings.histories?.meet(meeting) ?? .admitted
   }
 

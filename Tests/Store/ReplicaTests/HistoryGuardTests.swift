@@ -75,6 +75,17 @@ import Testing
     #expect((member.meet(2, ClusterHistory(.restore, id: 0xC, ancestors: [parent])) == .admitted) == (parent == 0xA))
   }
 
+  @Test func aSuccessorAtAnAddressThatAPeerHasLeftIsNoEvidence() {
+    var member = Member()
+    let standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(3)), history: fork())
+    var meeting = HistoryGuard.Meeting(
+      peer: NodeID(3), standing: standing, isDialled: true, isAddressed: true, isFoundedOtherwise: false)
+    meeting.loggedURLs = ["http://former"]
+    _ = member.historyGuard.meet(meeting)
+    member.pass(seconds: 60)
+    #expect(member.historyGuard.verdict == nil)
+  }
+
   @Test func aServingPeerKeepsAReturningMember() {
     var member = Member()
     member.meet(3, fork())

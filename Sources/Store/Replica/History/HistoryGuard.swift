@@ -39,6 +39,8 @@ public struct HistoryGuard: Sendable {
     public var isDialled: Bool
     /// False for an address that a caller once gave, and that the member list lacks. Anybody may be there by now.
     public var isAtListedAddress: Bool = true
+    /// The peer's URLs in the log, if they were dialled. After a salvage they may be ones that the peer has left.
+    public var loggedURLs: [String]?
     /// Whether the hello had the id of the member that it reached. Without a standing, it must have had the cluster's
     /// too.
     public var isAddressed: Bool
@@ -265,7 +267,9 @@ public struct HistoryGuard: Sendable {
     let reason: String =
       "member \(identity.member) is in \(history), and its peer \(other?.identity.member ?? meeting.peer) in "
       + (other.map { "\($0.history)" } ?? "another history")
-    let isListed: Bool = meeting.isAtListedAddress && members.contains { $0.id == meeting.peer }
+    let isListed: Bool =
+      meeting.isAtListedAddress
+      && members.contains { $0.id == meeting.peer && $0.peerURLs == meeting.loggedURLs ?? $0.peerURLs }
     if isRelated, isListed || !meeting.isDialled { report(meeting.peer, reason) }
     if meeting.isDialled {
       guard isListed else { return .refused(reason) }

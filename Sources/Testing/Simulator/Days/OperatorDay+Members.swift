@@ -182,7 +182,8 @@ extension OperatorDay {
     var meeting: HistoryGuard.Meeting = HistoryGuard.Meeting(
       peer: peer, standing: called.historyGuard.standing(for: own.member), isDialled: true, isAddressed: isAddressed,
       isFoundedOtherwise: isFoundedOtherwise)
-    meeting.isAtListedAddress = caller.roster.members.contains { $0.id == peer && $0.peerURLs == [target.url] }
+    meeting.loggedURLs = caller.roster.members.first { $0.id == peer }?.peerURLs
+    meeting.isAtListedAddress = meeting.loggedURLs == [target.url]
     let answer: HistoryGuard.Admission = caller.historyGuard.meet(meeting)
     let isRemoved: Bool = called.roster.removed.contains(own.member)
     guard isAddressed, admission == .admitted, answer == .admitted, !isRemoved else {
