@@ -157,6 +157,16 @@ import Testing
     #expect(member.historyGuard.history.id == 0xA && member.historyGuard.verdict == (hasRun ? .wiped : nil))
   }
 
+  @Test func aMemberThatWasRestoredAloneHearsItFromAReplacedPeerToo() {
+    var member = Member(ClusterHistory(.restore), hasEmptyLog: true)
+    var standing = MemberStanding(
+      ClusterIdentity(cluster: 7, member: NodeID(9)), history: ClusterHistory(.restore, id: 0xC))
+    (standing.servingTerm, standing.knowsPeerStarted) = (Term(2), true)
+    _ = member.historyGuard.meet(
+      .init(peer: NodeID(2), standing: standing, isDialled: true, isAddressed: false, isFoundedOtherwise: false))
+    #expect(member.historyGuard.verdict == .wiped)
+  }
+
   @Test func aMemberWithAFormerIdIsLetIn() {
     var (member, redrawn) = (Member(), own)
     redrawn.follow(logged: 0xD)

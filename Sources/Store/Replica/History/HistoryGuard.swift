@@ -215,6 +215,14 @@ public struct HistoryGuard: Sendable {
       verdict = .outgrown
       return .refused("member \(identity.member) is a copy from before its cluster grew")
     }
+    // The peer that this member's flags name may have been replaced since, by a member with another id.
+    if hasEmptyLog, !hasServed, meeting.standing?.knowsPeerStarted == true,
+      meeting.isAddressed || meeting.isDialled && meeting.standing?.servingTerm != nil
+    {
+      if meeting.isAddressed, let other = meeting.standing { history.merge(other.history) }
+      verdict = .wiped
+      return .refused("member \(identity.member) has already been bootstrapped, and has lost its data")
+    }
     // Other checks refuse a wrong address, and a stranger must not teach this member its history.
     guard meeting.isAddressed else { return .admitted }
     foreignPeers[meeting.peer] = nil
@@ -234,10 +242,6 @@ public struct HistoryGuard: Sendable {
       if other.servingTerm != nil, !other.isUndecided, challenge.isReturning { outlive(challenge.successor) }
       if meeting.isDialled, meeting.peer == challenge.peer { self.challenge = nil }
       settleChallenge()
-    }
-    if hasEmptyLog, !hasServed, other.knowsPeerStarted {
-      verdict = .wiped
-      return "member \(identity.member) has already been bootstrapped, and has lost its data"
     }
     if meeting.isDialled, !other.peerURL.isEmpty,
       members.contains(where: { $0.id == identity.member && !$0.peerURLs.contains(other.peerURL) })
