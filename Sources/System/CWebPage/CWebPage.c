@@ -150,6 +150,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   FILE_NAMED("views/tree.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/views/tree.js"
   END
+  FILE_NAMED("views/verdict.js")
+#embed "../../Orchestrator/ControlPlane/WebPage/views/verdict.js"
+  END
   FILE_NAMED("views/workloads.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/views/workloads.js"
   END

@@ -1,7 +1,7 @@
 // The cluster at a glance. Somebody who may not see all of it sees their namespace.
 
 import { h } from '../dom.js';
-import { amount, bytes, CORES, count, number, short } from '../format.js';
+import { amount, bytes, CORES, count, number } from '../format.js';
 import { Deployment, Event, Node, Pod, watchKind } from '../kinds.js';
 import { poll } from '../live.js';
 import { widestScope } from '../namespaces.js';
@@ -12,13 +12,9 @@ import { badge, card, empty, heading, link, loaded, meter, pips, podBar, podTota
 import { eventList, newestEvents } from './events.js';
 import { nodeTable } from './nodes.js';
 import { storeSurvey, writesTile } from './store.js';
+import { verdictBadges, verdictCards } from './verdict.js';
 
 const ROWS = 6;
-
-function verdict({ verdict: level, headlines }) {
-  const tone = { healthy: 'good', starting: 'busy' }[level] ?? 'warn';
-  return headlines.map((word) => badge({ tone, word }));
-}
 
 function applications({ items }) {
   if (!items.length) return empty('No Deployments yet. They appear here as soon as you apply one.');
@@ -26,22 +22,6 @@ function applications({ items }) {
     key: each.metadata.uid,
     cells: [[link(each), ' ', h('small', null, each.metadata.namespace)], badge(stateOf(each)), pips(replicasOf(each))],
   })));
-}
-
-function troubles({ items, failing, starting }) {
-  const more = failing + starting - items.length;
-  return h('ul.feed', null, items.map((each) => h('li', { key: `${each.kind} ${each.namespace}/${each.name}` },
-    h('p', null, badge({ tone: each.failing ? 'bad' : 'busy', word: each.summary }), link(each),
-      h('small', null, `${each.kind} in ${each.namespace}`)),
-    h('p.why', null, short(each.cause ?? '', 500), ' ', each.pod && each.kind !== 'Pod'
-      && link({ apiVersion: 'v1', kind: 'Pod', namespace: each.namespace, name: each.pod }, 'Show the pod')))),
-  more > 0 && h('li.why', null, `And ${number(more)} more.`));
-}
-
-function notices({ faults = [], warnings = [] }) {
-  const rows = [...faults, ...warnings.map((cause) => ({ cause }))];
-  return rows.length > 0 && card('The cluster', h('ul.feed', null, rows.map(({ headline, cause }) => h('li', { key: cause },
-    h('p', null, badge({ tone: headline ? 'bad' : 'warn', word: headline ?? 'Warning' })), h('p.why', null, short(cause, 500))))));
 }
 
 function namespaces({ namespaces: first }) {
@@ -60,7 +40,7 @@ export function overview() {
   const [census, room] = [pods.value, nodes?.value];
   const capacity = (name, unit) => meter({ requested: room.requested?.[name], total: room.allocatable[name] }, unit);
   return [
-    heading('Overview', h('span.verdict', null, status.value && !status.error && verdict(status.value),
+    heading('Overview', h('span.verdict', null, verdictBadges(status),
       census && podScope && `in the namespace ${podScope}`)),
     h('div.tiles', null,
       census && tile('Pods', number(podTotal(census.counts)), podBar(census.counts)),
@@ -74,8 +54,7 @@ export function overview() {
     (pods.error ?? status.error) && loaded({ error: pods.error ?? status.error }),
     h('div.columns', null,
       h('div', null,
-        status.value && notices(status.value),
-        status.value?.applications.items.length > 0 && card('Needs attention', troubles(status.value.applications)),
+        verdictCards(status),
         card('Applications', loaded(watchKind(Deployment, deploymentScope, { limit: ROWS }), applications),
           ['All workloads', '#/workloads']),
         nodes && card('Nodes', loaded(nodes, ({ items }) => nodeTable(items, { isBrief: true })),
