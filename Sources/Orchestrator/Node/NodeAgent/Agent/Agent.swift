@@ -281,7 +281,7 @@ public final class Agent: Sendable {
     let server = AgentServer(
       runtime: runtime, metrics: metrics, logger: logger, pods: pods,
       configuration: settings.document(runtime.settings),
-      access: PortAccess(nodeName: settings.nodeName, client: client, logger: logger))
+      access: PortAccess(nodeName: settings.nodeName, client: client, logger: logger), volumes: localVolumes)
     let listener = HTTPListener(
       address: settings.address, port: settings.port, tls: settings.tls, logger: logger
     ) { await server.respond(to: $0) }

@@ -15,6 +15,7 @@ import Logging
 /// | `/stats/summary` | what the node and its pods use, in JSON |
 /// | `/metrics/resource` | the same for Prometheus |
 /// | `/metrics/cadvisor` | the same under cAdvisor's names |
+/// | `/stats/volumes`, `/stats/trash` | the sizes of the local volumes; the deleted ones that the node keeps |
 /// | `/metrics/probes` | the results of containers' probes |
 /// | `/metrics/slis` | the health check |
 /// | `/metrics` | what the agent does |
@@ -44,6 +45,7 @@ struct AgentServer: Sendable {
   /// What `/configz` answers.
   let configuration: Value
   let access: PortAccess
+  let volumes: LocalVolumes
   let doctor: DoctorEndpoint = DoctorEndpoint()
 
   func respond(to request: HTTPRequest) async -> HTTPResponse {
@@ -59,6 +61,8 @@ struct AgentServer: Sendable {
     case "stats" where segments == ["stats", "summary"]:
       let isShort = request.target.isTrue("only_cpu_and_memory")
       return await metrics.summary(isShort: isShort)
+    case "stats" where segments == ["stats", "volumes"]: return json(await volumes.sizes())
+    case "stats" where segments == ["stats", "trash"]: return json(await volumes.trash.listing())
     case "metrics" where segments == ["metrics", "resource"]: return await metrics.resources().compressed(for: request)
     case "metrics" where segments == ["metrics", "cadvisor"]: return await metrics.containers().compressed(for: request)
     case "metrics" where segments == ["metrics", "probes"]: return await metrics.probes().compressed(for: request)

@@ -21,6 +21,7 @@ public final class LocalVolumes: Sendable {
   private let volumes: Informer
   private let removal: LocalVolumeRemoval
   let trash: TrashKeeper
+  private let meter: VolumeMeter
 
   static let hostKey = "kubernetes.io/hostname"
   static let provisionedKey: String = "pv.kubernetes.io/provisioned-by"
@@ -36,6 +37,7 @@ public final class LocalVolumes: Sendable {
     self.client = client
     self.events = events
     self.log = log
+    meter = VolumeMeter(directory: directory)
     claims = Informer(.volumeClaims, client: client, log: log)
     volumes = Informer(
       .volumes, client: client, labelSelector: "\(Self.hostKey)=\(nodeName)", log: log)
@@ -92,6 +94,13 @@ public final class LocalVolumes: Sendable {
       group.addTask { await remover.run() }
       group.addTask { await sweeper.run() }
     }
+  }
+
+  /// The document of `/stats/volumes`: the bytes of each volume that is outside the trash, by its name.
+  func sizes() async -> Value {
+    var document: Value = [:]
+    for (name, bytes) in await meter.sizes().sorted(by: { $0.key < $1.key }) { document[name] = Value(bytes) }
+    return document
   }
 
   private func path(of volume: String) -> String { "\(directory)/\(volume)" }

@@ -28,6 +28,8 @@ actor TrashKeeper {
   private let start: MonotonicTime = .now
 
   private var sizes: [VolumeTrash.Entry: Disk.Size] = [:]
+  /// The entries that `tend` saw last, each with its former claim; nil before its first look.
+  private var claims: [VolumeTrash.Entry: String]?
   /// The newest inventory, and the one that was last written to the Node.
   private var inventory: (current: VolumeInventory?, published: VolumeInventory?) = (nil, nil)
   /// The erasure that was begun last. Each waits for the one before.
@@ -68,6 +70,9 @@ actor TrashKeeper {
     if try await !surplus(among: entries).isEmpty {
       try await makeRoom()
       entries = try await self.entries()
+    }
+    claims = try await Disk.onThread { [trash, entries, claims] in
+      Dictionary(entries.map { ($0, claims?[$0] ?? trash.claim(of: $0)) }) { first, _ in first }
     }
     sizes = sizes.filter { [kept = Set(entries)] in kept.contains($0.key) }
     for entry in entries where sizes[entry] == nil {
@@ -135,6 +140,19 @@ actor TrashKeeper {
   }
 
   // MARK: The inventory
+
+  /// The document of `/stats/trash`, which has no `items` before the first look at the trash. It reads no file.
+  func listing() -> Value {
+    guard let claims else { return [:] }
+    let items: [Value] = claims.sorted { $0.key.name < $1.key.name }.map { entry, claim in
+      [
+        "name": Value(entry.volume), "claim": Value(claim), "bytes": sizes[entry].map { Value($0.bytes) } ?? .null,
+        "deleted": Value(Timestamp(secondsSinceEpoch: entry.deleted)),
+        "expires": Value(Timestamp(secondsSinceEpoch: entry.expires)),
+      ]
+    }
+    return ["items": .array(items)]
+  }
 
   /// Lists the directories, and writes the result to the Node if it has changed.
   func takeInventory() async throws {
