@@ -33,7 +33,7 @@ struct Martlet: AsyncParsableCommand {
     LeaveCommand.self, RemoveCommand.self, RejoinCommand.self, ReinstateCommand.self,
     ClusterSnapshotCommand.self, GetCommand.self, HistoryCommand.self, UndeleteCommand.self, TrashCommand.self,
     SecretsEncryptCommand.self,
-    NodeSpaceCommand.self, ServiceCommand.self,
+    NodeSpaceCommand.self, ServiceCommand.self, ListDeletedCommand.self,
     CertificateCommand.self, VersionCommand.self,
   ]
 }
