@@ -32,6 +32,10 @@ extension UpOptions {
     }
     if let retention = flags.snapshots.archive.etcdArchiveRetention.flatMap(GoDuration.parseWithDays) {
       extra["controllers", default: []].insert("--volume-trash-retention=\(retention.components.seconds)s", at: 0)
+      extra["apiserver", default: []].append("--archive-retention=\(retention.components.seconds)s")
+    }
+    if let flag = extra["controllers"]?.last(where: { $0.hasPrefix("--volume-trash-retention=") }) {
+      extra["apiserver", default: []].append(flag)
     }
     if flags.machine.noProxy { extra["proxy", default: []].append("--services=false") }
     if flags.machine.noNetworkPolicy { extra["proxy", default: []].append("--network-policy=false") }

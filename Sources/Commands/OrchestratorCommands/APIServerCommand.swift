@@ -58,6 +58,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: .hidden) var ownStoreMember: String?
   @Option(help: .hidden) var historyFile: String?
 
+  @OptionGroup var archive: APIServerArchiveFlags
   @OptionGroup var emulation: EmulationFlags
   @OptionGroup var identity: APIServerIdentityFlags
   @OptionGroup var peers: APIServerPeerFlags
@@ -261,6 +262,7 @@ struct APIServerCommand: AsyncParsableCommand {
         addresses: halves.count > 1 ? halves[1].split(separator: ",").map(String.init) : [])
     }
     try encryption.apply(to: &configuration)
+    try archive.apply(to: &configuration, historyFile: historyFile)
     access.apply(to: &configuration)
     try audit.apply(to: &configuration)
     return configuration

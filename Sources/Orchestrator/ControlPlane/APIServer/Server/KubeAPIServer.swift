@@ -119,6 +119,8 @@ public final class KubeAPIServer: Sendable {
     public var backups: @Sendable () -> Value = { .null }
     /// How far the store can go back to earlier releases; null if that is unknown.
     public var upgrade: @Sendable () -> Value = { .null }
+    /// Nil for a server that doesn't run under `martlet up`.
+    public var archive: MachineArchive?
 
     /// What the audit log records, and where.
     public struct Audit: Sendable {
@@ -256,7 +258,7 @@ public final class KubeAPIServer: Sendable {
       aggregation: aggregation,
       pages: PageEndpoints(
         sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes,
-        backups: configuration.backups, upgrade: configuration.upgrade),
+        backups: configuration.backups, upgrade: configuration.upgrade, archive: configuration.archive),
       clusterVersion: VersionEndpoint(
         keeper: version, reader: registry.reader, survey: configuration.ownStoreMember == nil ? nil : survey,
         own: ["\(Self.advertised(configuration)):\(configuration.port)": ClusterBuilds.report(of: configuration)]),

@@ -29,6 +29,9 @@ import RequestHandlers
 /// | `data/explain?namespace=&name=` | the scheduler's decision for a pod | what `martlet explain` needs |
 /// | `data/reach?kind=&namespace=&name=&from=` | the hops of a Service or an Ingress | `get`; each hop its own |
 /// | `data/doctor?name=` | the findings of `martlet doctor` on a node | `get` on `nodes/proxy` |
+/// | `data/volumes?namespace=&name=` | the sizes of local volumes | `list` on claims, or on PersistentVolumes |
+/// | `data/outlook?resource=&namespace=&name=` | whether a deletion can be undone | only `delete` on the object |
+/// | `data/deleted?waiting=`, `data/trash` | the archived deletions; the nodes' trashes | every verb on everything |
 struct PageEndpoints: Sendable {
   enum Limits {
     static let events = 100
@@ -46,22 +49,24 @@ struct PageEndpoints: Sendable {
   let reader: ObjectReader
   private let authorizer: any Authorizer
   let store: StoreSurvey
-  private let nodes: NodeConnector
+  let nodes: NodeConnector
   let census: ClusterCensus
   /// The state of this machine's backups, for the verdict.
   let backups: @Sendable () -> Value
   let upgrade: @Sendable () -> Value
+  let archive: MachineArchive?
   private let explainer = PlacementExplainer()
 
   init(
     sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector,
-    backups: @escaping @Sendable () -> Value, upgrade: @escaping @Sendable () -> Value
+    backups: @escaping @Sendable () -> Value, upgrade: @escaping @Sendable () -> Value, archive: MachineArchive?
   ) {
     (self.nodes, self.backups, self.upgrade) = (nodes, backups, upgrade)
     self.sessions = sessions
     self.authorizer = authorizer
     self.store = store
     self.reader = reader
+    self.archive = archive
     census = ClusterCensus(cache: reader.cache)
   }
 
@@ -106,6 +111,11 @@ struct PageEndpoints: Sendable {
       }
       return .json(try await trace(subject, text("name"), in: namespace, from: text("from"), by: user))
     case "data/doctor": return .json(try await doctor(on: text("name"), by: user))
+    case "data/volumes": return .json(try await volumeSizes(named: text("name"), in: namespace, by: user))
+    case "data/outlook":
+      return .json(try await outlook(ofDeleting: text("name"), of: text("resource"), in: namespace, by: user))
+    case "data/deleted": return .json(try await deletedObjects(acceptsLast: request.target.isTrue("waiting"), by: user))
+    case "data/trash": return .json(try await trashedVolumes(by: user))
     default: throw .unknownPath
     }
   }
