@@ -18,6 +18,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   FILE_NAMED("base.css")
 #embed "../../Orchestrator/ControlPlane/WebPage/base.css"
   END
+  FILE_NAMED("deletion.js")
+#embed "../../Orchestrator/ControlPlane/WebPage/deletion.js"
+  END
   FILE_NAMED("dialog.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/dialog.js"
   END
@@ -93,6 +96,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   FILE_NAMED("summaries/workloads.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/summaries/workloads.js"
   END
+  FILE_NAMED("usage.js")
+#embed "../../Orchestrator/ControlPlane/WebPage/usage.js"
+  END
   FILE_NAMED("views.css")
 #embed "../../Orchestrator/ControlPlane/WebPage/views.css"
   END
@@ -101,6 +107,9 @@ const uint8_t *web_page_file(const char *name, long *size) {
   END
   FILE_NAMED("views/create.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/views/create.js"
+  END
+  FILE_NAMED("views/deleted.js")
+#embed "../../Orchestrator/ControlPlane/WebPage/views/deleted.js"
   END
   FILE_NAMED("views/doctor.js")
 #embed "../../Orchestrator/ControlPlane/WebPage/views/doctor.js"

@@ -327,7 +327,7 @@ def refuses_a_viewer_and_ends_with_the_token(cluster, page):
     page.press("Enter")
     page.click("Workloads")
     page.see("Deployment web", "Logs")
-    assert not any(word in page.text() for word in ("Scale", "Restart", "Nodes", "Store"))
+    assert not any(word in page.text() for word in ("Scale", "Restart", "Nodes", "Store", "Recently deleted"))
     page.click("Logs of web-")
     page.see("History")
     assert not any(word in page.text() for word in ("Terminal", "Delete", "Scheduling"))
@@ -337,6 +337,8 @@ def refuses_a_viewer_and_ends_with_the_token(cluster, page):
     for fragment in "#/store", "#/workloads/kube-system":
         page.go(fragment)
         page.see("You may not see this", "kube-system" if "kube" in fragment else "/metrics")
+    page.go("#/deleted")
+    page.see("It needs an administrator’s rights")
     attempt = json.dumps({"method": "DELETE"})
     assert (
         page.run(f"import('/ui/api.js').then((api) => api.send('{WEB}', {attempt})).catch((error) => error.status)")

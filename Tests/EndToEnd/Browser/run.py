@@ -14,6 +14,7 @@ import time
 
 sys.dont_write_bytecode = True
 import application_cases  # noqa: E402
+import database_cases  # noqa: E402
 import page_cases  # noqa: E402
 import sign_in_cases  # noqa: E402
 from chromium import Chromium  # noqa: E402
@@ -58,7 +59,8 @@ def main():
         killing = page_cases.CASES.index(page_cases.says_when_the_server_is_gone_and_comes_back)
         try:
             run_cases(page_cases.CASES[:killing], cluster, page)
-            run_cases(application_cases.CASES, cluster, page)
+            database_cases.prepare(cluster)
+            run_cases(application_cases.CASES + database_cases.CASES, cluster, page)
             signing_in.result()
             run_cases(page_cases.CASES[killing:], cluster, page)
             assert not page.faults

@@ -1,12 +1,13 @@
 // What can be done to an object. Only what the viewer may do is offered.
 
 import { call } from './api.js';
+import { earlyOutlook, remove } from './deletion.js';
 import { ask, toast } from './dialog.js';
 import { h } from './dom.js';
 import { drain, setCordon } from './drain.js';
 import { age, count } from './format.js';
 import {
-  collectionPath, ControllerRevision, controllerOf, CronJob, DaemonSet, Deployment, Job, knownKind, Namespace, Node,
+  collectionPath, ControllerRevision, controllerOf, CronJob, DaemonSet, Deployment, Job, knownKind, Node,
   objectPath, Pod, ReplicaSet, selectorText, StatefulSet,
 } from './kinds.js';
 import { may } from './rights.js';
@@ -98,25 +99,6 @@ async function rollBack(kind, { metadata, spec }) {
   });
 }
 
-function remove(kind, object) {
-  const { name, uid } = object.metadata;
-  const owner = controllerOf(object);
-  const consequence = knownKind(object) === Namespace ? 'Everything in it is deleted too.'
-    : owner ? `The ${owner.kind} ${owner.name} may make a new one.` : 'The objects that it owns are deleted too.';
-  ask({
-    title: `Delete the ${kind.kind} ${name}?`,
-    verb: 'Delete',
-    isDangerous: true,
-    content: () => h('p', null, `${consequence} This cannot be undone.`),
-    act: async () => {
-      // By its uid: not another object that has taken the name meanwhile.
-      const body = { apiVersion: 'v1', kind: 'DeleteOptions', propagationPolicy: 'Background', preconditions: { uid } };
-      await call(objectPath(kind, object.metadata), { method: 'DELETE', body });
-      return `${name} is being deleted.`;
-    },
-  });
-}
-
 /** Buttons for an object. In a row of a list they are the everyday ones, and rights are asked once for all rows. */
 export function actions(kind, object, { isRow = false } = {}) {
   const { name, namespace } = object.metadata;
@@ -141,6 +123,7 @@ export function actions(kind, object, { isRow = false } = {}) {
     await setCordon(name, !isCordoned);
     toast(isCordoned ? `${name} accepts pods again.` : `${name} gets no new pods.`);
   };
+  const outlook = !isRow && kind.verbs.includes('delete') && may('delete', kind, target) && earlyOutlook(kind, object);
   return [
     scales && may('patch', kind, target, 'scale') && offer('Scale', scale),
     known === CronJob && may('create', Job, { namespace }) && offer('Run now', runNow),
@@ -148,6 +131,6 @@ export function actions(kind, object, { isRow = false } = {}) {
     rolls && !isRow && may('list', revisionKind(kind), { namespace }) && offer('Roll back', rollBack),
     cordons && offer(isCordoned ? 'Uncordon' : 'Cordon', cordon),
     cordons && may('list', Pod) && may('create', Pod, {}, 'eviction') && offer('Drain', () => drain(name)),
-    !isRow && kind.verbs.includes('delete') && may('delete', kind, target) && offer('Delete', remove, 'risky'),
+    outlook && offer('Delete', () => remove(kind, object, outlook), 'risky'),
   ];
 }

@@ -32,7 +32,7 @@ export function openDialog(label, className) {
 
 /**
  * Asks before an action. `content()` describes the question. `act(form, { signal, draw })` does it and resolves to
- * what to say; where it fails, the dialog stays and tells why.
+ * what to say; where it fails, the dialog stays and tells why. Returns the same `{ signal, draw }`.
  */
 export function ask({ title, content, verb, isDangerous = false, act }) {
   const { node, signal } = openDialog(title);
@@ -57,4 +57,5 @@ export function ask({ title, content, verb, isDangerous = false, act }) {
       h('button', { class: isDangerous ? 'danger' : 'primary', 'aria-disabled': isBusy }, verb))));
   draw();
   node.querySelector('input, button').focus();
+  return { signal, draw };
 }

@@ -11,6 +11,8 @@ const RETRY = 2000;
 const RETRY_REFUSED = 15000;
 /** More events a second than this, and a list is read again after a pause instead of being watched. */
 const FLOOD = 400;
+/** The pause of `pollGently` grows by `factor` times the request's duration. */
+const GENTLE = { shortest: 5000, longest: 60000, factor: 10 };
 
 const kept = new Map();
 let asked = new Set();
@@ -69,11 +71,11 @@ export function keep(key, make) {
 }
 
 /** `[source, again]` for a costly request about an object: it is repeated only by `again()`. */
-export function once(uid, path, query) {
+export function once(uid, path, query, load = call) {
   const requests = keep([path, uid], () => ({ count: 0 }));
   const answer = keep([path, uid, requests.count], (signal) => {
     const state = {};
-    call(path, { query, signal })
+    load(path, { query, signal })
       .then((value) => { state.value = value; }, (error) => { state.error = error; }).then(redraw);
     return state;
   });
@@ -127,6 +129,16 @@ export function repeat(key, interval, load) {
 
 export function poll(path, query, interval = 2000) {
   return repeat([path, query], interval, (signal) => call(path, { query, signal }));
+}
+
+/** As `poll`, for a request that the server passes on to nodes: the longer it takes, the more seldom it is sent. */
+export function pollGently(path, query) {
+  return source(['gently', path, query], async (state, signal) => {
+    const began = performance.now();
+    state.value = await call(path, { query, signal });
+    state.error = null;
+    return Math.min(GENTLE.longest, GENTLE.shortest + GENTLE.factor * (performance.now() - began));
+  });
 }
 
 const keyOf = ({ metadata }) => `${metadata.namespace ?? ''}/${metadata.name}`;

@@ -8,6 +8,7 @@ import { openSearch } from './search.js';
 import { checkSession, keepSession, session, signIn } from './session.js';
 import { applyTheme, shell } from './shell.js';
 import { createView } from './views/create.js';
+import { deletedView } from './views/deleted.js';
 import { eventsView } from './views/events.js';
 import { nodesView } from './views/nodes.js';
 import { objectView } from './views/object.js';
@@ -20,7 +21,7 @@ import { heading, note } from './widgets.js';
 
 const VIEWS = new Map(Object.entries({
   overview, workloads: workloadsView, nodes: nodesView, store: storeView, events: eventsView,
-  resources: resourcesView, object: objectView, create: createView,
+  resources: resourcesView, object: objectView, create: createView, deleted: deletedView,
 }));
 for (const section of SECTIONS) VIEWS.set(section.name, (parts, query) => resourcesView(parts, query, section));
 

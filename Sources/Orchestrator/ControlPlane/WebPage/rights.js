@@ -38,4 +38,7 @@ export function listable(kinds, namespace) {
     has(verbs, 'list') && has(apiGroups, group) && has(resources, plural)));
 }
 
+/** Whether the viewer may do everything, everywhere. */
+export const isAdministrator = () => may('*', { group: '*', plural: '*' });
+
 export const maySeeStore = () => review({ nonResourceAttributes: { verb: 'get', path: '/metrics' } });

@@ -9,6 +9,9 @@ import {
 /** How long a pod may be not ready before it counts as failing, in milliseconds. */
 const GRACE = 120000;
 
+/** The worst first. */
+export const TONES = ['bad', 'warn', 'busy', 'good', 'off', 'done'];
+
 const state = (tone, word, why = '') => ({ tone, word, why: short(why) });
 
 export const conditionOf = (object, type) => object.status?.conditions?.find((each) => each.type === type);

@@ -25,6 +25,7 @@ const ICONS = {
   ingresses: `${CIRCLE}M1.8 8h12.4M8 1.8c-3.4 3.4-3.4 9 0 12.4 3.4-3.4 3.4-9 0-12.4`,
   volumes: 'M2 9l2-6h8l2 6v4H2zM2 9h12M11.5 11h.1',
   configuration: 'M2 4.5h12M2 11.5h12M5.5 2.5v4M10.5 9.5v4',
+  deleted: 'M2.5 4h11M6 4V2h4v2M3.8 4l.7 10h7l.7-10M6.7 7v4M9.3 7v4',
   create: 'M8 3v10M3 8h10',
   search: 'M7 2.5a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9zM10.3 10.3L14 14',
   theme: `${CIRCLE}M8 1.8v12.4M8 5l3.5-2M8 8.5l5.6-3M8 12l6-3.3`,
@@ -106,20 +107,23 @@ export const when = (time) => h('time', { datetime: time, title: time }, age(tim
 
 const share = (part, whole) => `${whole > 0 ? Math.min(100, (100 * part) / whole).toFixed(1) : 0}%`;
 
-/** What is requested of a total, what is left, and what is really used where that is known. */
-export function meter({ requested, used, total }, unit = byteUnit(total), verb = 'requested') {
-  // Three figures have room for one unit.
-  const format = (value) => (used === undefined ? amount(value, unit) : number(value / unit.size));
-  const isKnown = requested !== undefined;
+/**
+ * What is used of a total, and what is requested. Requests only reserve room, so they never pass for the use: without
+ * `used`, the rest is called `unrequested`.
+ */
+export function meter({ requested, used, total }, unit = byteUnit(total), [verb, rest] = ['requested', 'unrequested']) {
+  const [hasRequests, hasUse] = [requested !== undefined, used !== undefined];
+  const scarce = (part) => ({ class: part > 0.9 * total && 'scarce' });
+  const figure = hasUse ? `${number(used / unit.size)} of ${amount(total, unit)} used`
+    : hasRequests ? `${amount(Math.max(0, total - requested), unit)} ${rest}` : `of ${amount(total, unit)}`;
   return h('div.meter', null,
     h('div.bar', { 'aria-hidden': true },
-      isKnown && h('i.requested', { vars: { share: share(requested, total) } }),
-      used !== undefined && h('i.used', { vars: { share: share(used, total) } })),
+      hasRequests && h('i.requested', { vars: { share: share(requested, total) } }),
+      hasUse && h('i.used', { ...scarce(used), vars: { share: share(used, total) } })),
     h('p', null,
-      h('span', null, [used !== undefined && `${format(used)} used`, isKnown && `${format(requested)} ${verb}`]
-        .filter(Boolean).join(', ')), ' ',
-      h('b', { class: requested > 0.9 * total && 'scarce' },
-        isKnown ? `${amount(Math.max(0, total - requested), unit)} left` : `of ${amount(total, unit)}`)));
+      // The line has room for one unit.
+      h('span', scarce(requested), hasRequests && `${number(requested / unit.size)} ${verb}`), ' ',
+      h('b', scarce(used ?? requested), figure)));
 }
 
 const POD_STATES = [['running', 'good'], ['waiting', 'busy'], ['failing', 'bad'], ['finished', 'done']];

@@ -7,6 +7,7 @@ import { bytes, short } from '../format.js';
 import { objectPath, Pod, Secret } from '../kinds.js';
 import { drawNow, keep } from '../live.js';
 import { may } from '../rights.js';
+import { volumeSize, volumeSizes } from '../usage.js';
 import { button, hidden } from '../widgets.js';
 import { chips, code, pairs, refer, tableCard, users } from './parts.js';
 
@@ -75,18 +76,22 @@ const storageFacts = (spec) => [
   ['Class', refer(StorageClass, spec.storageClassName)],
 ];
 
+const usedSpace = (namespace, name, capacity) =>
+  ['Used', name && volumeSize(volumeSizes(namespace, name)?.get(name), capacity)];
+
 const claim = ({ metadata: { name, namespace }, spec, status }) => ({
   facts: [
-    ['Requested', spec.resources?.requests?.storage], ['Capacity', status?.capacity?.storage], ...storageFacts(spec),
+    ['Requested', spec.resources?.requests?.storage], ['Capacity', status?.capacity?.storage],
+    usedSpace(namespace, spec.volumeName, status?.capacity?.storage), ...storageFacts(spec),
     ['Volume', refer('PersistentVolume', spec.volumeName)],
     ['Used by pods', users(Pod, namespace,
       ({ volumes }) => volumes?.some((each) => each.persistentVolumeClaim?.claimName === name))],
   ],
 });
 
-const volume = ({ spec }) => ({
+const volume = ({ metadata, spec }) => ({
   facts: [
-    ['Capacity', spec.capacity?.storage], ...storageFacts(spec),
+    ['Capacity', spec.capacity?.storage], usedSpace('', metadata.name, spec.capacity?.storage), ...storageFacts(spec),
     ['Claim', refer('PersistentVolumeClaim', spec.claimRef?.name, spec.claimRef?.namespace)],
     ['Reclaim policy', spec.persistentVolumeReclaimPolicy], ['Path', code((spec.local ?? spec.hostPath)?.path)],
     ['NFS export', spec.nfs && code(`${spec.nfs.server}:${spec.nfs.path}`)],

@@ -6,13 +6,12 @@ import { objectPath, selectorText, Service } from '../kinds.js';
 import { poll } from '../live.js';
 import { may } from '../rights.js';
 import { containersOf, replicasOf } from '../states.js';
+import { PodMetrics } from '../usage.js';
 import { troubleCards } from '../views/cause.js';
 import { shortageNote } from '../views/explain.js';
 import { containerRows } from '../views/tree.js';
 import { card, facts, link, pips } from '../widgets.js';
 import { ago, chips, code, MOST, pairs, refer, selectedPods, selection, stack, tableCard, users } from './parts.js';
-
-const PodMetrics = { group: 'metrics.k8s.io', version: 'v1beta1', plural: 'pods', namespaced: true };
 
 /** Lists a container's environment variables with their values or sources. Never reads a Secret. */
 function environment({ env = [], envFrom = [] }, namespace) {

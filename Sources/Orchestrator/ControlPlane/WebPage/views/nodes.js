@@ -1,28 +1,23 @@
-// Nodes, a page at a time, with what is used, requested and left.
+// Nodes, a page at a time, with what is used and what is requested.
 
 import { actions } from '../actions.js';
 import { h } from '../dom.js';
-import { CORES, count, number, quantity } from '../format.js';
-import { Node, objectPath } from '../kinds.js';
+import { CORES, count, number } from '../format.js';
+import { Node } from '../kinds.js';
 import { keep, poll } from '../live.js';
-import { may } from '../rights.js';
 import { nodeReference, setQuery } from '../routes.js';
 import { nodeRowState } from '../states.js';
+import { nodeUsage } from '../usage.js';
 import { badge, button, checkbox, empty, filter, heading, link, loaded, meter, table } from '../widgets.js';
 
 const PAGE = 20;
-const NodeMetrics = { group: 'metrics.k8s.io', version: 'v1beta1', plural: 'nodes' };
 
 /** CPU, memory and pods of a row of the census. Only nodes on the screen are asked what they use. */
 export function nodeMeters({ name, ready, allocatable, requested }) {
-  const usage = ready === 'True' && may('get', NodeMetrics)
-    && poll(objectPath(NodeMetrics, { name }), {}, 10000).value?.usage;
-  const amounts = (what, unit) => ({
-    total: allocatable[what], requested: requested?.[what],
-    used: usage?.[what] ? quantity(usage[what]) * unit : undefined,
-  });
-  const pods = meter(amounts('pods'), { size: 1, name: '' }, 'placed');
-  return [meter(amounts('cpu', CORES.size), CORES), meter(amounts('memory', 1)), pods];
+  const usage = ready === 'True' ? nodeUsage(name) : undefined;
+  const amounts = (what) => ({ total: allocatable[what], requested: requested?.[what], used: usage?.[what] });
+  const pods = meter(amounts('pods'), { size: 1, name: '' }, ['placed', 'left']);
+  return [meter(amounts('cpu'), CORES), meter(amounts('memory')), pods];
 }
 
 export function nodeTable(nodes, { isBrief = false, sorting } = {}) {
@@ -60,6 +55,6 @@ export function nodesView(_, query) {
         sums && `${number(offset + 1)} to ${number(Math.min(offset + PAGE, matches))} of ${number(matches)}`),
       turn('Previous', Math.max(0, offset - PAGE), offset > 0), turn('Next', offset + PAGE, offset + PAGE < matches)),
     h('p.why', null, 'The thin bar is what a node uses now, the wide one what its pods have requested. '
-      + 'What is left can be requested by new pods.'),
+      + 'The scheduler places new pods by the requests alone, and the columns sort by them too.'),
   ];
 }

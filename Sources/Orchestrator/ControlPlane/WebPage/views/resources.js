@@ -2,7 +2,7 @@
 
 import { call } from '../api.js';
 import { h } from '../dom.js';
-import { number, short } from '../format.js';
+import { bytes, number, short } from '../format.js';
 import { collectionPath, discover } from '../kinds.js';
 import { drawNow, keep, repeat } from '../live.js';
 import { homeNamespace, namespacePicker, widestScope } from '../namespaces.js';
@@ -10,6 +10,7 @@ import { listable, may } from '../rights.js';
 import { address, setQuery } from '../routes.js';
 import { sorted } from '../sorting.js';
 import { podRowTone } from '../states.js';
+import { cpuText, podUsages, volumeSize, volumeSizes } from '../usage.js';
 import { badge, button, checkbox, choice, empty, filter, heading, link, loaded, note, table } from '../widgets.js';
 
 const PAGE = 50;
@@ -36,16 +37,40 @@ export function sectionOf(group, kind) {
 }
 
 /** The tone of a row in a table of pods. */
-function toneOf({ cells }, columnDefinitions) {
-  const cell = (name) => cells[columnDefinitions.findIndex((column) => column.name === name)];
+function toneOf(row, columnDefinitions) {
+  const cell = cellReader(row, columnDefinitions);
   return podRowTone(cell('Ready'), cell('Status'));
 }
+
+/**
+ * The columns that the API's table lacks. `amount(row, cell)` is a number to sort by, `draw(row, cell)` the content,
+ * and `cell(name)` reads another column of the row.
+ */
+function usageColumns(kind, namespace, labels) {
+  const usages = isPod(kind) && podUsages(namespace, labels);
+  if (usages) {
+    return [['CPU', 'cpu', cpuText], ['Memory', 'memory', bytes]].map(([name, resource, text]) => {
+      const amount = ({ object }) => usages(object.metadata)?.[resource];
+      return { name, before: 'Age', amount, draw: (row) => (amount(row) === undefined ? '' : text(amount(row))) };
+    });
+  }
+  if (kind.group || !['PersistentVolumeClaim', 'PersistentVolume'].includes(kind.kind)) return [];
+  const sizes = volumeSizes(namespace);
+  const volume = ({ object }, cell) => sizes?.get(kind.namespaced ? cell('Volume') : object.metadata.name);
+  return [{
+    name: 'Used', before: 'Capacity', amount: (row, cell) => volume(row, cell)?.bytes,
+    draw: (row, cell) => volumeSize(volume(row, cell), cell('Capacity')),
+  }];
+}
+
+const cellReader = ({ cells }, columnDefinitions) => (name) =>
+  cells[columnDefinitions.findIndex((column) => column.name === name)];
 
 /**
  * A page of the table: `{ columnDefinitions, rows, next, isCut }`. The tokens of a sorted or filtered table are page
  * numbers.
  */
-function tablePage(path, { labels: labelSelector, sort, name: part, trouble }, token) {
+function tablePage(path, { labels: labelSelector, sort, name: part, trouble }, token, added) {
   const isWhole = Boolean(sort || part || trouble);
   const query = isWhole ? { limit: SORTED, labelSelector } : { limit: PAGE, labelSelector, continue: token };
   const { value, error } = repeat(['table', path, query], isWhole ? 10000 : 3000,
@@ -55,10 +80,14 @@ function tablePage(path, { labels: labelSelector, sort, name: part, trouble }, t
   if (!value) return { value: error ? undefined : last.page && { ...last.page, next: null }, error };
   last.page = { ...value, next: value.metadata.continue };
   if (isWhole) {
-    const cellOf = ({ cells, object: { metadata } }, column) => (column === 'Namespace' ? metadata.namespace
-      : column === 'Age' ? -new Date(metadata.creationTimestamp)
-        : cells[value.columnDefinitions.findIndex(({ name }) => name === column)]
-          ?? (column === 'Name' && metadata.name));
+    const cellOf = (row, column) => {
+      const [{ metadata }, cell] = [row.object, cellReader(row, value.columnDefinitions)];
+      const own = added.find(({ name }) => name === column);
+      // Rows without a figure come last when the largest are asked for.
+      if (own) return Math.ceil(own.amount(row, cell) ?? -1);
+      return column === 'Namespace' ? metadata.namespace : column === 'Age' ? -new Date(metadata.creationTimestamp)
+        : cell(column) ?? (column === 'Name' && metadata.name);
+    };
     const matches = (value.rows ?? []).filter((row) => row.object.metadata.name.includes(part?.toLowerCase() ?? '')
       && (!trouble || !['good', 'done'].includes(toneOf(row, value.columnDefinitions))));
     const [rows, end] = [sort ? sorted(matches, sort, cellOf) : matches, (token ?? 1) * PAGE];
@@ -69,6 +98,8 @@ function tablePage(path, { labels: labelSelector, sort, name: part, trouble }, t
   return { value: last.page, error };
 }
 
+const cellText = (cell) => short(cell ?? '', 200).replace(/^<(none|unset)>$/, '');
+
 const isPod = (kind) => kind?.kind === 'Pod' && !kind.group;
 
 function listing(kind, namespace, { labels, sort, name: part, trouble }) {
@@ -78,7 +109,8 @@ function listing(kind, namespace, { labels, sort, name: part, trouble }) {
   const path = collectionPath(kind, namespace);
   /** The tokens of the pages behind the first, up to the one that is shown. */
   const tokens = keep(['pages', path, view], () => []);
-  const source = tablePage(path, view, tokens.at(-1));
+  const added = usageColumns(kind, namespace, labels);
+  const source = tablePage(path, view, tokens.at(-1), added);
   const next = source.value?.next;
   const turn = (label, isPossible, change) => button(label, () => {
     if (isPossible) change();
@@ -87,16 +119,20 @@ function listing(kind, namespace, { labels, sort, name: part, trouble }) {
   const draw = ({ columnDefinitions, rows }) => {
     if (!rows?.length) return empty(`No ${kind.plural} ${isFiltered ? 'match' : 'here'}.`);
     const columns = columnDefinitions.map((column, index) => ({ ...column, index }))
-      .filter(({ priority, name }) => (!priority || name === 'Node') && name !== 'Name');
+      .filter(({ priority, name }) => (!priority || name === 'Node') && name !== 'Name')
+      // Hardly any volume has this class, and its column is wide.
+      .filter(({ name, index }) => name !== 'VolumeAttributesClass' || rows.some(({ cells }) => cellText(cells[index])))
+      .flatMap((column) => [...added.filter(({ before }) => before === column.name), column]);
     const names = columns.map(({ name }) => short(name, 40));
     const spaces = kind.namespaced && !namespace ? ['Namespace'] : [];
-    return table(['Name', ...spaces, ...names], rows.map(({ cells, object: { metadata } }) => ({
+    return table(['Name', ...spaces, ...names], rows.map(({ cells, object, object: { metadata } }) => ({
       key: metadata.uid ?? metadata.name,
       cells: [
         link({ apiVersion: `${kind.group}/${kind.version}`, kind: kind.kind, metadata }),
         ...spaces.map(() => metadata.namespace),
-        ...columns.map(({ index, name }) => {
-          const word = short(cells[index] ?? '', 200).replace(/^<(none|unset)>$/, '');
+        ...columns.map(({ index, name, draw: own }) => {
+          if (own) return own({ object }, cellReader({ cells }, columnDefinitions));
+          const word = cellText(cells[index]);
           return isPod(kind) && name === 'Status' ? badge({ tone: toneOf({ cells }, columnDefinitions), word }) : word;
         }),
       ],

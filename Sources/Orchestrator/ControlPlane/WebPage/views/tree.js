@@ -2,7 +2,7 @@
 
 import { actions, revisionOf } from '../actions.js';
 import { h } from '../dom.js';
-import { count, number, short } from '../format.js';
+import { bytes, count, number, short } from '../format.js';
 import {
   controllerOf, CronJob, DaemonSet, Deployment, Job, knownKind, Pod, ReplicaSet, selectorText, StatefulSet, watchKind,
 } from '../kinds.js';
@@ -10,6 +10,7 @@ import { drawNow, keep } from '../live.js';
 import { may } from '../rights.js';
 import { nodeReference, objectAddress } from '../routes.js';
 import { containersOf, containerState, REPLICATED, replicasOf, restartsOf, stateOf } from '../states.js';
+import { cpuText, podUsages } from '../usage.js';
 import { badge, button, hidden, icon, link, loaded, pips, when } from '../widgets.js';
 
 const STEP = 50;
@@ -76,9 +77,17 @@ export function childRows(owner, tree) {
   return [trouble && h('li', null, trouble), source.value ? rows : rows && h('li', null, rows)];
 }
 
-function detailOf(object, kind) {
+function podDetail({ metadata, spec, status }) {
+  const usages = status?.phase === 'Running' && podUsages(metadata.namespace);
+  const usage = usages && usages(metadata);
+  return [spec.nodeName && h('span', null, 'on ', link(nodeReference(spec.nodeName))),
+    usage && h('span.usage', null, `${cpuText(usage.cpu)} CPU, ${bytes(usage.memory)}`)];
+}
+
+/** What stands beside a workload's state. */
+export function detailOf(object, kind) {
   const { spec, status } = object;
-  if (kind === Pod) return spec.nodeName && h('span', null, 'on ', link(nodeReference(spec.nodeName)));
+  if (kind === Pod) return podDetail(object);
   if (kind === CronJob) return h('code', null, short(spec.schedule, 60));
   if (REPLICATED.includes(kind)) return pips(replicasOf(object));
   return `${number(status?.succeeded ?? 0)} of ${number(spec.completions ?? 1)} done`;

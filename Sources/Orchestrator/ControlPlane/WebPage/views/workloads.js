@@ -8,7 +8,7 @@ import {
 import { poll } from '../live.js';
 import { homeNamespace, namespacePicker, rememberNamespace } from '../namespaces.js';
 import { address, setQuery } from '../routes.js';
-import { stateOf } from '../states.js';
+import { stateOf, TONES } from '../states.js';
 import { choice, empty, filter, heading, loaded, podBar, podTotal } from '../widgets.js';
 import { branch, CHILD_KINDS, growing } from './tree.js';
 
@@ -18,7 +18,6 @@ const OWNED_KINDS = [Job, ReplicaSet, Pod];
 const WHOLE = 200;
 /** With more pods than this, workloads start closed. */
 const OPEN_PODS = 40;
-const TONES = ['bad', 'warn', 'busy', 'good', 'off', 'done'];
 const ORDERS = new Map([
   ['Kind', () => 0],
   ['Name', (a, b) => a.metadata.name.localeCompare(b.metadata.name)],
