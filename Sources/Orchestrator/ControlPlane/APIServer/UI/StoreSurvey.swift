@@ -29,8 +29,9 @@ actor StoreSurvey {
     endpoints = configuration.storeEndpoints
     connect = HTTP2Transport.connector(group: group) {
       guard let directory = configuration.dataDirectory, !configuration.storeEndpoints.contains(where: \.isSecure),
-        // A cluster that has never been open to other machines has no certificates for its store.
-        FileManager.default.fileExists(atPath: "\(directory)/pki/etcd")
+        // A cluster that has never been open to other machines has no certificates for its store, and a restored one
+        // may have only their CA.
+        FileManager.default.fileExists(atPath: "\(directory)/pki/etcd/member.crt")
       else { return try configuration.storeTLS() }
       // Under `martlet up` the endpoint is this machine's member, on the loopback. The other members accept that
       // member's certificate.
