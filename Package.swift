@@ -184,6 +184,7 @@ folder("Sources/Orchestrator/API") {
     .uses("CEL KubeAPI Primitives Patterns CommonKinds KubeDiscovery KubeSchema")
   library("KubeYAML").uses("KubeAPI TextFiles YAMLReader Yams")
   library("ClusterHealth", strict + optimizedForSize).uses("KubeAPI")
+  library("HealthEvidence", strict + unoptimized).uses("ClusterHealth KubeAPI")
   library("LocalVolumeRules", strict + optimizedForSize).uses("KubeAPI Primitives")
   library("ClusterSettings", strict + staysOnExecutor + unoptimized).uses("Primitives Crypto")
   library("KubeClient", looseImports + inlinable)
@@ -222,11 +223,12 @@ folder("Sources/Orchestrator/ControlPlane") {
   // and takes modules in alphabetical order. So the first module must be an optimized one.
   library("APICensus", strict + noExclusivityChecks + staysOnExecutor)
     .uses("HostEnvironment KubeAPI KubeKinds KubeSchema RequestHandlers ClusterHealth LocalVolumeRules IngressRules")
+    .uses("HealthEvidence NodeNetwork Primitives Reachability KubeClient")
   library("APIServer", strict + unoptimized + staysOnExecutor)
     .uses("HostEnvironment Primitives KubeAPI KubeYAML PKI HTTP1Client EtcdTransport HTTPServer ClusterSettings")
     .uses("Prometheus CWebPage EtcdWire Scheduler EventLoops TextFiles KubeKinds Linux Reachability KubeClient X509")
     .uses("SwiftASN1 Crypto _CryptoExtras NIOPosix Logging CommonKinds KubeDiscovery KubeSchema RequestHandlers")
-    .uses("APICensus ClusterHealth IngressRules LocalVolumeRules")
+    .uses("APICensus ClusterHealth IngressRules LocalVolumeRules HealthEvidence")
   library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
     .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema TLSTrust")
@@ -254,7 +256,7 @@ folder("Sources/Orchestrator/Node") {
     .uses("HostEnvironment Primitives KubeAPI KubeYAML KubeClient HTTP1Client HTTP2 HTTPServer CLinux Prometheus")
     .uses("Netfilter PKI SPDY TextFiles ClusterDNS Containers Images KubeKinds Linux NodeNetwork PluginRPC")
     .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1 CommonKinds KubeSchema TLSTrust")
-    .uses("Diagnostics NIOHTTP1 NIOTLS LocalVolumeRules")
+    .uses("Diagnostics NIOHTTP1 NIOTLS LocalVolumeRules ClusterHealth")
 }
 
 folder("Sources/Cluster") {
@@ -267,7 +269,7 @@ folder("Sources/Cluster") {
   library("Supervisor", strict + unoptimized)
     .uses("CLinux ClusterPlan Controllers Diagnostics HTTP1Client Images KubeAPI KubeClient Linux Machines Netfilter")
     .uses("NodeAgent Primitives Replica StoreMember PKI ReverseProxy NodeNetwork ClusterSettings SnapshotStorage")
-    .uses("Logging RequestHandlers IngressRules")
+    .uses("Logging RequestHandlers IngressRules ClusterHealth HealthEvidence DNS NIOCore NIOSSL TLSTrust")
   library("Backup", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdStorage EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("Persistence Primitives Replica StoreMember SnapshotStorage Crypto Logging LargeFiles")
@@ -290,7 +292,7 @@ folder("Sources/Testing") {
   library("ClusterSimulator", looseImports)
     .uses("APIServer ClusterDNS Containers Controllers EtcdTransport HostEnvironment HTTPServer Images KubeAPI")
     .uses("KubeClient Linux NodeAgent PKI PluginRPC Primitives Scheduler ServiceProxy SimulatedMachines Devices")
-    .uses("Logging LocalVolumeRules ClusterHealth")
+    .uses("Logging LocalVolumeRules ClusterHealth HealthEvidence HTTP1Client NIOCore")
 }
 
 folder("Sources/Commands") {
@@ -346,9 +348,10 @@ folder("Tests/Cluster") {
   tests("ClusterPlanTests", data: ["Golden"], computes: true).uses("ClusterPlan Primitives TestKit")
   tests("SupervisorTests")
     .uses("ClusterPlan Primitives Supervisor TestKit KubeAPI Linux Machines NodeAgent PKI X509 RequestHandlers")
+    .uses("NodeNetwork")
   tests("BackupTests").uses("Backup SnapshotStorage TestKit ObjectStorage")
   tests("PastObjectsTests").uses("KubeAPI KubeYAML PastObjects Primitives ClusterPlan")
-  tests("DoctorTests").uses("ClusterPlan Doctor NodeNetwork Primitives SnapshotStorage")
+  tests("DoctorTests").uses("ClusterPlan Doctor NodeNetwork Primitives SnapshotStorage Supervisor KubeAPI")
 }
 
 folder("Tests/Commands") {
@@ -373,6 +376,7 @@ folder("Tests/Orchestrator") {
   tests("KubeAPITests", data: ["Golden"])
     .uses("Primitives CEL KubeAPI KubeYAML TestKit KubeKinds CommonKinds KubeDiscovery KubeSchema ClusterHealth")
     .uses("YAMLReader")
+  tests("HealthEvidenceTests").uses("ClusterHealth HealthEvidence KubeAPI")
   tests("KubeClientTests")
     .uses("HostEnvironment KubeAPI HTTP1Client HTTPServer KubeClient TestKit Logging NIOCore NIOEmbedded NIOPosix")
     .uses("NIOSSL Primitives")

@@ -17,6 +17,8 @@ import Testing
     "status.acceptedNames", "status.storedVersions", "schema.openAPIV3Schema", "subresources.scale",
     "subresources.status", "properties.metadata", "webhook.clientConfig", "webhook.conversionReviewVersions",
     "spec.preserveUnknownFields", "conversion.webhook",
+    // The verdict
+    "nodes.silent",
     // APIService, ServiceCIDR, IPAddress
     "spec.service", "spec.version", "spec.cidrs", "spec.parentRef",
     // AdmissionReview, ConversionReview

@@ -4,6 +4,9 @@ import Primitives
 ///
 /// The machine with the highest priority holds the address, and keeps it in a tie. No fault makes a machine give the
 /// address up for nobody: when the store has no quorum all API servers fail alike, and sites stay reachable.
+///
+/// A priority is only as good as the checks behind it. So it lasts only while the supervisor keeps renewing its proof,
+/// and falls to the least when the supervisor hangs, as on a stalled disk.
 public struct VirtualIPPlan: Sendable {
   /// How many failed checks in a row lower the priority. A part that is restarted at once moves no address.
   private static let failures: Int = 2
@@ -21,6 +24,12 @@ public struct VirtualIPPlan: Sendable {
     return (failed.ingress < Self.failures ? Self.worth.ingress : 0) + (failed.api < Self.failures ? Self.worth.api : 0)
   }
 
+  /// The multicast group in which the machines elect an address's holder.
+  public static func group(of address: IPAddress) -> String {
+    let group: Int = Int(address.number % (100 * 255)) / 255
+    return address.isV6 ? "ff02::6d:\(group)" : "224.0.0.\(151 + group)"
+  }
+
   /// The router id and the multicast group follow from the address, so that clusters in one LAN need no agreement, and
   /// never meet the LAN's own VRRP routers. IANA leaves 224.0.0.151 to 250 unassigned.
   public static func configuration(
@@ -28,12 +37,12 @@ public struct VirtualIPPlan: Sendable {
   )
     -> String
   {
-    let (group, id): (Int, Int) = Int(address.number % (100 * 255)).quotientAndRemainder(dividingBy: 255)
+    let id: Int = Int(address.number % 255)
     return """
       global_defs {
         vrrp_version 3
         max_auto_priority -1
-        \(address.isV6 ? "vrrp_mcast_group6 ff02::6d:\(group)" : "vrrp_mcast_group4 224.0.0.\(151 + group)")
+        vrrp_mcast_group\(address.isV6 ? 6 : 4) \(group(of: address))
         vrrp_garp_master_refresh 30
       }
       track_file health {

@@ -65,6 +65,7 @@ public struct Checkup: Sendable {
     case .nodes: try await machine.otherNodes().findings
     case .service: try await machine.service()
     case .backup: try await blocking { try machine.backup().findings }
+    case .cluster: try await machine.verdict()
     }
   }
 

@@ -3,6 +3,7 @@ import HTTP1Client
 import KubeClient
 import Machines
 import NodeNetwork
+import Primitives
 
 /// Checks of the connectivity between this machine and the others.
 extension ClusterShape {
@@ -15,7 +16,7 @@ extension ClusterShape {
     var ports: [MachineFirewall.Ports] = apiPorts.map { .tcp($0) }
     if let member = members.first { ports.append(.tcp(member.clientPort, to: member.peerPort)) }
     if !nodes.isEmpty { ports += [.tcp(kubeletPort)] + (network.vxlanPort.map { [.udp($0)] } ?? []) }
-    return (firewall, firewall.commands(opening: ports))
+    return (firewall, firewall.commands(opening: ports, andVRRPFor: virtualIP))
   }
 
   /// What the agent in the machine's network finds wrong with the pods' network.

@@ -1,5 +1,7 @@
+import ClusterHealth
 import ClusterPlan
 import Diagnostics
+import Glibc
 import KubeAPI
 import KubeClient
 import Linux
@@ -77,8 +79,14 @@ struct LocalCluster {
   func run(onReady: () -> Void) async throws -> SupervisorPlan.Cause? {
     let began = ContinuousClock.now
     try recordNodes(in: processes.runDirectory)
-    return try await parts().running {
+    setenv(MachineMark.variable, shape.machineName, 1)
+    let parts: [any Part] = parts()
+    return try await parts.running {
+      let reporter: MachineReporter = MachineReporter(shape: shape, checks: parts.flatMap(\.checks), facts: facts)
+      let reports: Task<Void, Never> = Task { await reporter.run() }
+      defer { reports.cancel() }
       let problems = await networkProblems()
+      await reporter.waitForFirstRecords()
       try history.check()
       if shape.history.claim.isRehearsal { shape.warn(shape.advice.rehearsal) }
       await greet(after: .now - began, problems: problems)
@@ -89,8 +97,16 @@ struct LocalCluster {
         // Another machine takes the address while this one still serves.
         virtualAddress.stop()
       }
-      return try await supervise()
+      return try await supervise(reporter)
     }
+  }
+
+  private var facts: MachineReporter.Facts {
+    MachineReporter.Facts(
+      processes: processes.all.map { .init(name: $0.name, pid: $0.isRunning ? $0.pid : nil, history: $0.history) },
+      holdsVirtualIP: shape.virtualIP.map(MachineNetwork.addresses.contains) ?? false,
+      // The original cluster would take a rehearsal's record for that of its own machine.
+      knownServers: shape.history.claim.isRehearsal && !shape.isWorker ? [] : shape.serverFile.servers)
   }
 
   private func networkProblems() async -> [String] {
@@ -114,7 +130,7 @@ struct LocalCluster {
     try runDirectory.prepare(nodes: nodes)
   }
 
-  private func supervise() async throws -> SupervisorPlan.Cause? {
+  private func supervise(_ reporter: MachineReporter) async throws -> SupervisorPlan.Cause? {
     var nextSurvey = ContinuousClock.now
     let isFixed = shape.options.address(isV6: shape.address.isV6) != nil
     var address = AddressPlan(using: shape.address, isFixed: isFixed, among: MachineNetwork.survey(for: state))
@@ -155,6 +171,7 @@ struct LocalCluster {
         }
         processes.tidy()
         StartReserve(dataDirectory: shape.directory).replenish()
+        await reporter.note(facts)
         nextSurvey = .now + Limits.survey
       }
       let running = processes.all.filter(\.isRunning).map(\.pid)

@@ -12,6 +12,10 @@ protocol Part {
   /// Called when all parts have started. Waits for what may depend on a later part.
   func finishStart() async throws
 
+  /// What proves that the part serves, beyond its processes running, which the ``ProcessTable`` reports for all parts.
+  /// Read once, when all parts have started. It has no default, so that a new part must decide.
+  var checks: [MachineCheck] { get }
+
   /// Blocks until the processes have exited, except those that outlive the supervisor. Also called after a start that
   /// failed halfway.
   func stop()

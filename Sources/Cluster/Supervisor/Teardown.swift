@@ -27,6 +27,7 @@ public struct Teardown {
       if run.nodes.first?.slot != nil, !MachineNetwork.hasNode { FirewallRules.set(isOpen: false) }
       for ip in ["ip", "ip6"] { try? await NftCommand.run("add table \(ip) \(bridge)\ndelete table \(ip) \(bridge)\n") }
     }
+    KeepalivedFiles(dataDirectory: directory).remove()
     run.remove()
   }
 

@@ -16,8 +16,8 @@ struct StatusCommand: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "status", abstract: "Show the cluster's machines, store and backups, and what is failing.",
     discussion: """
-      Exits with 1 if something is failing, or if the API can't be reached. Applications that are still starting don't \
-      count as failing. \(KubeconfigFlags.fallbackHelp)
+      Exits with 1 if something is failing, if a machine doesn't report, or if the API can't be reached. Applications \
+      that are still starting don't count as failing. \(KubeconfigFlags.fallbackHelp)
 
         martlet status
         martlet status -n shop -o json
@@ -111,7 +111,15 @@ struct StatusCommand: AsyncParsableCommand {
       let items: [String] = nodes["items"].elements.map {
         "\($0["name"].shown): " + $0["states"].strings.joined(separator: ", ")
       }
-      section("Machines", ["\(nodes["ready"].shown) of \(nodes["total"].shown) nodes ready"] + items)
+      let silent: [String] = nodes["silent"].strings
+      let count: String = "\((nodes["ready"].int ?? 0) - silent.count) of \(nodes["total"].shown) nodes ready"
+      section("Machines", [count] + items + silent.map { "\($0): no answer" } + rows(ofMachines: status["machines"]))
+    }
+    if let address = status["virtualIP"]["address"].string {
+      let holders: [String] = status["virtualIP"]["holders"].strings
+      section(
+        "Virtual IP",
+        [address + (holders.isEmpty ? ", on no machine that reports" : " on " + holders.joined(separator: ", "))])
     }
     if !status["store"].isNull { section("Store", rows(ofStore: status["store"]["members"].elements)) }
     if !status["backups"].isNull { section("Backups", rows(ofBackups: status["backups"], now: now)) }
@@ -119,10 +127,26 @@ struct StatusCommand: AsyncParsableCommand {
     if status["upgrade"]["recent"] == true { section("Upgrade", [status["upgrade"]["summary"].shown]) }
     if !status["applications"].isNull { section("Applications", rows(ofApplications: status["applications"])) }
     if !status["warnings"].isEmpty { section("Warnings", status["warnings"].strings) }
-    if !status["unchecked"].isEmpty {
+    if !status["notChecked"].isEmpty {
+      section("Not checked", status["notChecked"].elements.map { "\($0["what"].shown) (\($0["why"].shown))" })
+    } else if !status["unchecked"].isEmpty {
       section("Not checked", [status["unchecked"].strings.joined(separator: ", ") + " (no permission)"])
     }
     return lines
+  }
+
+  private static func rows(ofMachines machines: Value) -> [String] {
+    guard !machines.isNull else { return [] }
+    var rows: [String] = ["\(machines["reporting"].shown) of \(machines["total"].shown) machines reporting"]
+    for machine in machines["items"].elements {
+      let restarted: [String] = machine["parts"].elements.filter { $0["restarts"].int ?? 0 > 0 }.map {
+        "\($0["name"].shown) restarted \($0["restarts"].shown) time\($0["restarts"] == 1 ? "" : "s")"
+      }
+      let notes: [String] =
+        (machine["state"] == "healthy" ? [] : [machine["state"].shown]) + machine["waits"].strings + restarted
+      if !notes.isEmpty { rows.append("\(machine["name"].shown): " + notes.joined(separator: "; ")) }
+    }
+    return rows
   }
 
   private static func rows(ofStore members: [Value]) -> [String] {
@@ -174,7 +198,8 @@ struct StatusCommand: AsyncParsableCommand {
     guard !items.isEmpty else { return ["all are ready"] }
     var rows: [String] = []
     for item in items {
-      let name: String = "\(item["kind"].shown) \(item["namespace"].shown)/\(item["name"].shown)"
+      let scope: String = item["namespace"].isEmpty ? "" : item["namespace"].shown + "/"
+      let name: String = "\(item["kind"].shown) \(scope)\(item["name"].shown)"
       rows.append("\(name): \(item["summary"].shown)\(item["failing"] == true ? "" : ", starting")")
       if let cause = item["cause"].string {
         rows.append("  " + cause.split(whereSeparator: \.isNewline).joined(separator: " ").prefix(300))

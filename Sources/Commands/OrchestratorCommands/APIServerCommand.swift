@@ -1,5 +1,6 @@
 import APIServer
 import ArgumentParser
+import ClusterHealth
 import EtcdTransport
 import Foundation
 import KubeAPI
@@ -10,6 +11,7 @@ import Primitives
 import RequestHandlers
 import SnapshotStorage
 import StoreMember
+import Supervisor
 import TransportSecurity
 
 /// `martlet apiserver`: the Kubernetes-style API over a store.
@@ -190,6 +192,7 @@ struct APIServerCommand: AsyncParsableCommand {
       configuration.upgrade = { UpgradeStatus.read(in: directory)?.report ?? .null }
     }
     (configuration.emulatedVersion, configuration.ownStoreMember) = (try emulation.version(), ownStoreMember)
+    configuration.machineName = MachineMark.ofThisProcess
     if let historyFile { configuration.versionHeader = { HistoryProbe.header(ofFile: historyFile) } }
     try identity.apply(to: &configuration)
     try peers.apply(to: &configuration)

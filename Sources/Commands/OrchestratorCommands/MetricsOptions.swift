@@ -16,9 +16,12 @@ struct MetricsOptions: ParsableArguments {
       valueName: "address"))
   var metricsBindAddress: String?
 
-  /// - Throws: `UsageFailure` for what is no address with a port.
+  /// The flag as an address and a port. As for kube-proxy, an IP address alone gets the component's usual port.
+  func place(usualPort: Int) -> String? { metricsBindAddress.map { IPAddress($0) == nil ? $0 : "\($0):\(usualPort)" } }
+
+  /// - Throws: `UsageFailure` for what is neither an IP address nor an address with a port.
   func validate() throws {
-    guard let text = metricsBindAddress, !text.isEmpty else { return }
+    guard let text = place(usualPort: 0), !text.isEmpty else { return }
     let port = text.lastIndex(of: ":").flatMap { Int(text[text.index(after: $0)...]) } ?? -1
     guard (0...65_535).contains(port) else {
       throw UsageFailure("--metrics-bind-address must be an address and a port such as 127.0.0.1:10259")

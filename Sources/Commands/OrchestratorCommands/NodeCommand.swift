@@ -1,4 +1,5 @@
 import ArgumentParser
+import ClusterHealth
 import Containers
 import Diagnostics
 import HTTPServer
@@ -253,6 +254,7 @@ struct NodeCommand: AsyncParsableCommand {
     settings.stopsPodsOnExit = shutdown.stopPodsOnExit
     settings.shutdownGrace = try shutdown.grace()
     settings.leaseSeconds = nodeLeaseDurationSeconds
+    settings.machineName = MachineMark.ofThisProcess
     settings.imageGarbageCollection.highThreshold = Int64(imageGcHighThreshold)
     settings.imageGarbageCollection.lowThreshold = Int64(imageGcLowThreshold)
     settings.imageGarbageCollection.minimumAge = try NodeMonitoringFlags.duration(

@@ -132,7 +132,7 @@ struct ProxyCommand: AsyncParsableCommand {
       log.notice("Services are left to another program")
       MetricsPort.markReady()
     }
-    Task { [place = metrics.metricsBindAddress ?? "127.0.0.1:10249"] in
+    Task { [place = metrics.place(usualPort: 10_249) ?? "127.0.0.1:10249"] in
       await MetricsPort.serve(place, of: "kube-proxy", log: log)
     }
     await component.runUntilStopped { [removeRulesOnExit, services, networkPolicy] in

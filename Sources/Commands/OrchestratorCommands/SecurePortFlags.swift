@@ -37,7 +37,7 @@ struct SecurePortFlags: ParsableArguments {
     // A kubeconfig for reviews implies the HTTPS port, because the plain port never checks its clients.
     let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
     let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil
-    let plain = metrics.metricsBindAddress ?? (isSecure ? "" : "127.0.0.1:\(usual)")
+    let plain = metrics.place(usualPort: usual) ?? (isSecure ? "" : "127.0.0.1:\(usual)")
     Task { await MetricsPort.becomeReady(client) }
     Task { await MetricsPort.serve(plain, of: component, log: log) }
     let (address, port) = (bindAddress ?? "127.0.0.1", securePort ?? usual)

@@ -2,6 +2,7 @@ import ClusterPlan
 import Foundation
 import Primitives
 import SnapshotStorage
+import Supervisor
 import Testing
 
 @testable import Doctor

@@ -7,6 +7,8 @@ import Testing
     let name: String
     let record: (String) throws -> Void
 
+    var checks: [MachineCheck] { [] }
+
     func start() throws { try record("start \(name)") }
     func waitUntilReady() throws { try record("ready \(name)") }
     func stop() { try? record("stop \(name)") }

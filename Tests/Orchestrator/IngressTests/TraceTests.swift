@@ -1,5 +1,6 @@
 import Crypto
 import Foundation
+import IngressRules
 import KubeAPI
 import PKI
 import SwiftASN1
@@ -87,6 +88,60 @@ import X509
     try change(&shop)
     let verdict = try await shop.trace().verdict
     #expect(verdict.name.hasPrefix(start) && verdict.text.contains(words), "\(start): \(verdict.name). \(verdict.text)")
+  }
+
+  /// What the cluster's verdict finds, of the Ingress and of the Service.
+  private func survey(
+    isIdle: Bool = false, isClosed: Bool = false, after change: (inout Shop) throws -> Void
+  ) throws -> [String] {
+    var shop = try Shop()
+    try change(&shop)
+    let survey = SiteSurvey(
+      ingresses: shop.objects[.ingresses] ?? [], classes: IngressClasses(shop.objects[.ingressclasses] ?? []),
+      now: Timestamp(secondsSinceEpoch: 0), isIdle: { _ in isIdle }, isClosed: { _, _ in isClosed },
+      read: { read in
+        (shop.objects[read.resource] ?? []).map(AnyObjectView.init).filter {
+          $0.name == read.name ?? $0.name && (try? LabelSelector(read.labelSelector))?.matches($0.labels) == true
+        }.map(\.object)
+      })
+    return [
+      survey.finding(ofIngress: shop[.ingresses]),
+      survey.finding(ofService: ServiceView(shop[.services]), needsEveryPort: true),
+    ].map { finding in
+      guard case .broken(let cause) = finding else { return "\(finding)" }
+      return cause.split(separator: " ").prefix(2).joined(separator: " ")
+    }
+  }
+
+  @Test func theVerdictNamesDeadSitesAndSparesIdleOnes() throws {
+    func deselect(_ shop: inout Shop) {
+      shop[.services]["spec"]["selector"] = ["app": "wbe"]
+      shop[.endpointslices]["endpoints"] = []
+    }
+    #expect(try survey { _ in } == ["sound", "sound"])
+    #expect(try survey(after: deselect) == ["No pod", "No pod"])
+    #expect(try survey(isIdle: true, after: deselect) == ["sound", "sound"])
+    #expect(try survey(isClosed: true) { _ in } == ["Nothing listens", "Nothing listens"])
+    #expect(try survey { $0[.services]["spec"]["type"] = "LoadBalancer" } == ["sound", "The load"])
+    let misnamed = try survey {
+      $0[.services]["spec"]["ports"][0]["targetPort"] = "htpp"
+      $0[.endpointslices]["ports"] = []
+    }
+    #expect(misnamed == ["The targetPort", "The targetPort"])
+    let unready = try survey {
+      $0[.pods]["status"]["conditions"] = []
+      $0[.endpointslices]["endpoints"] = []
+    }
+    #expect(unready == ["sound", "sound"], "the pod's workload answers for it")
+  }
+
+  @Test func theVerdictLeavesAnIngressToAnotherControllerOnlyIfThereIsOne() throws {
+    #expect(try survey { $0[.ingresses]["spec"]["ingressClassName"] = "traefik" }[0] == "foreign")
+    let orphan = try survey {
+      $0[.ingresses]["spec"]["ingressClassName"] = "traefik"
+      $0[.ingresses]["status"] = .null
+    }
+    #expect(orphan[0] == "IngressClass \"traefik\"")
   }
 
   @Test func theFirstBrokenHopIsNamed() async throws {

@@ -1,4 +1,5 @@
 import NodeNetwork
+import Supervisor
 
 struct StoreFacts {
   struct Member: Sendable {

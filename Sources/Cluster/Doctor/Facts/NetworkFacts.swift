@@ -1,21 +1,7 @@
 import ClusterPlan
 import NodeNetwork
 import Primitives
-
-/// How an attempt to reach a port has ended.
-enum Contact: Equatable, Sendable, CustomStringConvertible {
-  case answered, refused, silent
-  case failed(String)
-
-  var description: String {
-    switch self {
-    case .answered: "answers"
-    case .refused: "refuses the connection"
-    case .silent: "doesn't answer"
-    case .failed(let error): "fails (\(error))"
-    }
-  }
-}
+import Supervisor
 
 struct FirewallFacts {
   /// The firewall that filters incoming packets, and its commands that open the cluster's ports.

@@ -7,6 +7,7 @@ import Linux
 import Machines
 import NIOSSL
 import Primitives
+import Supervisor
 import TLSTrust
 import TransportSecurity
 
@@ -75,6 +76,20 @@ extension Installation {
     let hosts = ["127.0.0.1"] + nodes.flatMap { $0.object["status"]["addresses"].elements.map { $0["address"].string } }
     return APIFacts(
       servers: servers.filter { $0.status != nil || hosts.contains(Kubeconfig.Server(url: $0.url)?.host) })
+  }
+
+  /// The verdict of `martlet status`. A fault elsewhere in the cluster is only a warning about this machine.
+  func verdict() async throws -> [Finding] {
+    let client: APIClient = try APIClient(try await blocking { try kubeconfig() }, userAgent: Self.userAgent)
+    do {
+      return VerdictFacts(
+        status: try await Self.answer(within: timeout * 0.8) { try await client.get("/ui/data/status") }
+      )
+      .findings
+    } catch {
+      throw Finding.skipped(
+        "NoAPI", ConnectionFailureText.plain("cannot get the verdict: \(error)"), remedy: "see the 'api' check")
+    }
   }
 
   func clock() async throws -> ClockFacts {

@@ -32,7 +32,9 @@ extension Installation {
     }
     let ranges = agents.settings.isEmpty ? [] : network.pods
     return FirewallFacts(
-      active: firewall.map { ("\($0)", $0.commands(opening: ports)) },
+      active: firewall.map {
+        ("\($0)", $0.commands(opening: ports, andVRRPFor: state?.workerOf == nil ? network.virtualIP : nil))
+      },
       disabledForwarding: ranges.map { $0.isV6 ? "net.ipv6.conf.all.forwarding" : "net.ipv4.ip_forward" }
         .filter { Disk.readLine("/proc/sys/" + $0.replacing(".", with: "/")) == "0" },
       reports: agents.reports, obstacle: agents.skipped)

@@ -80,6 +80,10 @@ final class Nodes: Part {
     starting = []
   }
 
+  var checks: [MachineCheck] {
+    shape.nodes.map { NodeCheck(shape: shape, node: $0, network: networks.namespaces[$0.name]?.descriptor).check }
+  }
+
   func stop() {
     // At a shutdown the agents stop their pods, which may need Services and the API until the end.
     if MachineShutdown.isUnderway { processes.stop("node", timeout: MachineShutdown.agentTimeout) }

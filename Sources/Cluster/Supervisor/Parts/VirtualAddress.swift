@@ -1,7 +1,9 @@
 import ClusterPlan
 import Diagnostics
+import Dispatch
 import Glibc
 import HTTP1Client
+import HealthEvidence
 import IngressRules
 import KubeAPI
 import KubeClient
@@ -17,8 +19,8 @@ final class VirtualAddress: Part {
   static let name: String = "keepalived"
   private static let check: (interval: Duration, timeout: Duration) = (.seconds(1), .seconds(2))
   private static let firstElection: Duration = .seconds(15)
-  /// keepalived must not keep the address for a `martlet up` that was killed. The subshell sees that by its input's end.
-  private static let script: String = #"exec 3<&0; (read _ <&3; kill 0) & exec "$@" 3<&-"#
+  /// Writes the copy of the priority that an operator finds in the run directory, whose disk may hang.
+  private static let copier: DispatchQueue = DispatchQueue(label: "priority")
 
   private static var program: String? {
     ["/usr/sbin", "/usr/local/sbin", "/usr/bin", "/sbin"].map { "\($0)/\(name)" }.first(where: Disk.exists)
@@ -27,7 +29,7 @@ final class VirtualAddress: Part {
   private let shape: ClusterShape
   private let processes: ProcessTable
   private let access: APIAccess
-  private var checks: Task<Void, any Error>?
+  private var keeper: Task<Void, any Error>?
 
   init(shape: ClusterShape, processes: ProcessTable, access: APIAccess) {
     (self.shape, self.processes, self.access) = (shape, processes, access)
@@ -35,6 +37,14 @@ final class VirtualAddress: Part {
 
   private static func link(of shape: ClusterShape) -> LocalAddresses.Entry? {
     LocalAddresses.all().first { $0.address == shape.address }
+  }
+
+  /// The device that has an address. An alias such as `eth0:0` is only a label of the address.
+  private static func device(of link: LocalAddresses.Entry) -> String {
+    let query: [String] = ["-o", "address", "show", "to", "\(link.address)"]
+    let listing: String = (try? String(decoding: SystemProgram("ip").output(query), as: UTF8.self)) ?? ""
+    let words: [Substring] = listing.split(separator: " ")
+    return String(words.dropFirst().first ?? link.interface.prefix { $0 != ":" })
   }
 
   /// Why this machine can't hold the cluster's virtual IP; nil if it can, or there is none.
@@ -73,65 +83,97 @@ final class VirtualAddress: Part {
       "another host has the virtual IP (\(found.prefix { $0 != "\n" })): choose an address that nobody uses")
   }
 
-  private func path(_ suffix: String) -> String { "\(processes.runDirectory.path)/\(Self.name).\(suffix)" }
+  private var files: KeepalivedFiles { KeepalivedFiles(dataDirectory: shape.directory) }
+  private var priorityCopy: String { "\(processes.runDirectory.path)/\(Self.name).priority" }
 
   func start() throws {
     if let problem = Self.problem(of: shape) {
       return say("warning: this machine won't hold the cluster's address: {error}", metadata: ["error": "\(problem)"])
     }
     guard let address = shape.virtualIP, let link = Self.link(of: shape), let program = Self.program else { return }
+    let (shape, files, copy): (ClusterShape, KeepalivedFiles, String) = (shape, files, priorityCopy)
     let text: String = VirtualIPPlan.configuration(
-      for: address, on: link.interface, from: shape.address, priorityFile: path("priority"))
-    do {
-      try Disk.write(Array("0\n".utf8), to: path("priority"), isDurable: false)
-      try Disk.write(Array(text.utf8), to: path("conf"), mode: 0o600, isDurable: false)
-    } catch {
+      for: address, on: Self.device(of: link), from: shape.address, priorityFile: files["priority"])
+    do { try files.prepare(configuration: text) } catch {
       return say("warning: this machine won't hold the cluster's address: {error}", metadata: ["error": "\(error)"])
     }
-    for suffix in ["main", "vrrp"] { unlink(path(suffix)) }
+    try? Disk.write(Array("0\n".utf8), to: copy, isDurable: false)
     try processes.launch(
       Self.name, program: "/bin/sh",
       [
-        "-c", Self.script, "sh", program, "--dont-fork", "--log-console", "--no-syslog", "--vrrp", "--use-file",
-        path("conf"), "--pid", path("main"), "--vrrp_pid", path("vrrp"),
+        "-c", KeepalivedFiles.script, "sh", files.directory, program, "--dont-fork", "--log-console", "--no-syslog",
+        "--vrrp", "--use-file", files["conf"], "--pid", files["main"], "--vrrp_pid", files["vrrp"],
       ])
-    let (shape, file): (ClusterShape, String) = (shape, path("priority"))
-    checks = Task { try await VirtualAddress.keepPriority(of: shape, in: file) }
+    keeper = Task { try await VirtualAddress.keepPriority(of: shape, in: files, copy: copy) }
   }
 
-  private static func keepPriority(of shape: ClusterShape, in file: String) async throws {
+  /// Renews the proof after each step, since a round may take longer than a proof lasts.
+  private static func keepPriority(of shape: ClusterShape, in files: KeepalivedFiles, copy: String) async throws {
     var (plan, written, client): (VirtualIPPlan, Int, APIClient?) = (VirtualIPPlan(), 0, nil)
     let ingress: String? = shape.nodes.first.flatMap { $0.slot == nil ? PartName.of("ingress", node: $0.name) : nil }
-    var isPortTaken: Bool = false
+    var ports: [Int: IngressPorts.State] = [:]
     while true {
       try await Task.sleep(for: check.interval)
       client = client ?? (try? APIAccess(shape).make(shape.kubeconfig, ports: [shape.apiPorts[0]]))
       let hasAPI: Bool =
         (try? await within(check.timeout) { [client] in try await client?.text("/readyz").status }) == 200
+      files.renewProof()
       // Only the Node says whether the Ingress has got its ports. Without the API, the last word stands.
       if hasAPI, let client, let name = shape.nodes.first?.name,
         let node = try? await within(check.timeout, { try await client.get(.nodes, name: name, resourceVersion: "0") })
       {
-        isPortTaken = IngressPorts(node: node).states.values.contains(.failed)
+        ports = IngressPorts(node: node).states
       }
+      files.renewProof()
       // The kubeconfig may be from before a change of keys.
       if !hasAPI { client = nil }
-      let hasIngress: Bool = RunDirectory(shape.directory).processes().contains {
-        $0.name == ingress && !$0.isSuspended
+      let runs: Bool = RunDirectory(shape.directory).processes().contains { $0.name == ingress && !$0.isSuspended }
+      var hasIngress: Bool = runs && !ports.values.contains(.failed)
+      if hasIngress, let port = ports.filter({ $0.value == .held }).keys.min() {
+        let probe: Probe = Probe(host: shape.network.isV6 ? "::1" : "127.0.0.1", port: port, until: .accepted)
+        // A port that refuses has been closed with the last Ingress, which the Node doesn't say yet.
+        hasIngress = try await Disk.onThread { Probe.run([probe], within: check.timeout)[0].contact } != .silent
       }
-      let priority: Int = plan.checked(hasIngress: hasIngress && !isPortTaken, hasAPI: hasAPI)
+      let priority: Int = plan.checked(hasIngress: hasIngress, hasAPI: hasAPI)
       try Task.checkCancellation()
-      if priority != written, (try? Disk.write(Array("\(priority)\n".utf8), to: file, isDurable: false)) != nil {
-        written = priority
+      files.renewProof()
+      files.set(priority: priority)
+      if priority != written {
+        copier.async { try? Disk.write(Array("\(priority)\n".utf8), to: copy, isDurable: false) }
       }
+      written = priority
     }
+  }
+
+  /// Whoever holds the address must be an API server of this cluster.
+  var checks: [MachineCheck] {
+    guard Self.problem(of: shape) == nil, let address = shape.virtualIP else { return [] }
+    let link: ServerLink = ServerLink(
+      to: Kubeconfig.Server(host: "\(address)", port: shape.apiPorts[0]), kubeconfig: shape.kubeconfig)
+    let (files, log): (KeepalivedFiles, String) = (files, shape.logPath(Self.name))
+    return [
+      MachineCheck { _ in
+        var problem: String?
+        if case .failure(let failure) = await link.send("GET", "/livez") {
+          problem = "\(failure.description); see \(log)"
+        }
+        // keepalived's first process only watches the one that speaks VRRP.
+        let state: Substring? = Disk.readLine(files["vrrp"]).flatMap { ProcessStatus(of: $0)?.state }
+        return [
+          Attempt("the virtual IP \(address)", problem: problem),
+          Attempt(
+            "keepalived's VRRP process",
+            problem: state == nil ? "does not run; see \(log)" : state == "T" ? "is stopped by a signal" : nil),
+        ]
+      }
+    ]
   }
 
   func waitUntilReady() async throws {}
 
   func finishStart() async throws {
     // The kubeconfig names the address, and a first keepalived listens for three seconds before it takes that.
-    if checks != nil, let address = shape.virtualIP {
+    if keeper != nil, let address = shape.virtualIP {
       let end: ContinuousClock.Instant = .now + Self.firstElection
       try await processes.wait("virtual IP", "\(address)", while: .now < end) {
         await HTTPProbe.isListening(host: "\(address)", port: shape.apiPorts[0])
@@ -143,7 +185,7 @@ final class VirtualAddress: Part {
       }
     }
     guard !shape.isWorker, shape.network.virtualIPSetting != nil, let node = shape.nodes.first else { return }
-    let address: String? = checks != nil && node.slot == nil ? shape.virtualIP?.description : nil
+    let address: String? = keeper != nil && node.slot == nil ? shape.virtualIP?.description : nil
     var annotations: Value = [:]
     annotations.set(NodeView.virtualIPKey, to: Value(address))
     annotations.set(NodeView.virtualIPProblemKey, to: Value(Self.problem(of: shape)))
@@ -156,8 +198,8 @@ final class VirtualAddress: Part {
 
   /// keepalived announces its end, so another machine takes the address at once.
   func stop() {
-    guard let checks = checks.take(), let process = processes[Self.name] else { return }
-    checks.cancel()
+    guard let keeper = keeper.take(), let process = processes[Self.name] else { return }
+    keeper.cancel()
     let group: pid_t? = process.isRunning ? process.pid : nil
     processes.stop(Self.name)
     if let group { kill(-group, SIGTERM) }
@@ -165,6 +207,7 @@ final class VirtualAddress: Part {
     if let left = LocalAddresses.all().first(where: { $0.address == shape.virtualIP && $0.subnet.size == 1 }) {
       _ = try? SystemProgram("ip").output(["address", "delete", "\(left.subnet)", "dev", left.interface])
     }
-    for suffix in ["conf", "priority", "main", "vrrp"] { unlink(path(suffix)) }
+    files.remove()
+    Self.copier.sync { _ = unlink(priorityCopy) }
   }
 }

@@ -1,5 +1,6 @@
 import CLinux
 import ClusterPlan
+import HealthEvidence
 import Linux
 import Primitives
 
@@ -20,6 +21,7 @@ final class ManagedProcess {
   /// The size of its log at its last start. The log outlives starts.
   private var logStart = 0
   private var restarts: RestartPlan = RestartPlan()
+  private(set) var history: ProcessHistory = ProcessHistory()
   /// How it ended, if it did: an exit code, or the signal that killed it.
   private(set) var end: ProcessEnd?
 
@@ -35,6 +37,10 @@ final class ManagedProcess {
 
   /// Read once: after an upgrade, the kernel reports the path of the deleted binary.
   static let ownExecutable: String = Executable.ownPath ?? ""
+
+  private static let origin: ContinuousClock.Instant = .now
+  /// The present, as the histories count it.
+  static var uptime: Duration { origin.duration(to: .now) }
 
   init(name: String, arguments: [String], logPath: String, runDirectory: RunDirectory? = nil) {
     self.name = name
@@ -98,6 +104,7 @@ final class ManagedProcess {
       throw StartFailure("cannot start \(name)", cause: error)
     }
     end = nil
+    history.started(at: Self.uptime)
     record = runDirectory?.record(name: name, pid: pid)
   }
 
@@ -107,7 +114,11 @@ final class ManagedProcess {
     var code: Int32 = 0
     var signal: Int32 = 0
     if clinux_reap(pid, &code, &signal) == pid {
-      end = signal != 0 ? .signal(signal) : .code(code)
+      let end: ProcessEnd = signal != 0 ? .signal(signal) : .code(code)
+      self.end = end
+      // A process that was killed had no last words.
+      let words: String = signal != 0 || code == 0 ? "" : logTail(lines: 1)
+      history.exited(at: Self.uptime, error: words.isEmpty ? "\(end)" : "\(end): \(words)")
     }
   }
 

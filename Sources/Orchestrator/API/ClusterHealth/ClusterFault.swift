@@ -8,19 +8,35 @@ public struct ClusterFault: Sendable {
 
   let headline: String
   let cause: String
+  /// The machine that is to blame, if it is one.
+  var machine: String?
+  /// Whether evidence is missing, so that the cluster may be well.
+  var isUnknown: Bool = false
+  /// The nodes that count as ready, and answer nobody.
+  var silentNodes: [String] = []
 
-  /// - Parameter lease: that by which a scheduler or a controller manager leads.
+  public init(headline: String, cause: String, machine: String? = nil, isUnknown: Bool = false) {
+    (self.headline, self.cause, self.machine, self.isUnknown) = (headline, cause, machine, isUnknown)
+  }
+
+  /// - Parameters:
+  ///   - lease: that by which a scheduler or a controller manager leads.
+  ///   - now: a time of the leader's clock.
   public static func ofLeader(_ lease: AnyObjectView, now: Timestamp) -> ClusterFault? {
-    let part: String? = ["kube-scheduler": "scheduler", "kube-controller-manager": "controller manager"][lease.name]
-    let spec: Value = lease.object["spec"]
-    guard let part, let renewed = spec["renewTime"].timestamp, case let age = now.since(renewed),
-      age > .seconds(min(max(spec["leaseDurationSeconds"].integer ?? 0, 15), 3_600)) + leaseGrace
-    else { return nil }
-    return ClusterFault(
-      headline: "No \(part) is working",
-      cause:
-        "The Lease kube-system/\(lease.name) was last renewed \(age.components.seconds) s ago, unless the machines' clocks differ."
-    )
+    lease.object["spec"]["renewTime"].timestamp.flatMap { ofLeader(lease, age: now.since($0), wasSeenRenewed: true) }
+  }
+
+  /// - Parameters:
+  ///   - age: for how long the reader has seen no renewal, by its own clock.
+  ///   - wasSeenRenewed: false if the last renewal came before the reader began to look.
+  public static func ofLeader(_ lease: AnyObjectView, age: Duration, wasSeenRenewed: Bool) -> ClusterFault? {
+    let parts: [String: String] = ["kube-scheduler": "scheduler", "kube-controller-manager": "controller manager"]
+    guard let part = parts[lease.name] else { return nil }
+    let seconds: Int64 = min(max(lease.object["spec"]["leaseDurationSeconds"].integer ?? 0, 15), 3_600)
+    let cause: String = "The Lease kube-system/\(lease.name) has not been renewed for \(age.components.seconds) s."
+    if age > .seconds(seconds) + leaseGrace { return ClusterFault(headline: "No \(part) is working", cause: cause) }
+    return wasSeenRenewed
+      ? nil : ClusterFault(headline: "No \(part) has been seen working yet", cause: cause, isUnknown: true)
   }
 
   public static func ofNamespace(_ namespace: AnyObjectView, now: Timestamp) -> ClusterFault? {
@@ -81,9 +97,11 @@ public struct ClusterFault: Sendable {
     // A machine that has died stays Ready for a while, and reports no loss of its own.
     let lost: Set<String> = Set(unreachable.values.joined()).intersection(unreachable.keys)
     guard lost.contains(where: { unreachable[$0]?.isEmpty == false }) else {
-      return ClusterFault(
+      var fault: ClusterFault = ClusterFault(
         headline: lost.count == 1 ? "1 node does not answer" : "\(lost.count) nodes do not answer",
         cause: listed + ". Unless that machine is down or has just started, 'martlet doctor' there names the remedy.")
+      fault.silentNodes = lost.sorted()
+      return fault
     }
     return ClusterFault(
       headline: "The pod network is cut", cause: listed + ". 'martlet doctor' there names the remedy.")

@@ -20,9 +20,13 @@ public struct PodHealth: Sendable {
   let isUnschedulable: Bool
   private let reported: State
   /// When a waiting pod begins to count as failing; nil if it may wait for ever.
-  private let deadline: Timestamp?
+  private var deadline: Timestamp?
   /// Until when its last crash counts; nil unless it keeps crashing.
-  private let crashEnd: Timestamp?
+  private var crashEnd: Timestamp?
+  /// How long after the pod's last write `deadline` comes at the latest.
+  private let allowance: Duration
+  /// Whether `deadline` is a time of the node's clock, and not of some API server's.
+  private let isTimedByNode: Bool
 
   public init(_ pod: PodView) {
     subject = Subject(pod, apiVersion: "v1", kind: "Pod")
@@ -44,6 +48,12 @@ public struct PodHealth: Sendable {
       reported = isStuck ? .failing : pod.isReady ? .running : .waiting
     }
     deadline = reported == .waiting ? Self.waitingSince(pod)?.adding(Self.grace) : nil
+    let spec: Value = pod.object["spec"]
+    let stopping: Int64 = min(max(pod.object["metadata"]["deletionGracePeriodSeconds"].integer ?? 0, 0), 365 * 86_400)
+    let startups: [Duration] =
+      deadline == nil ? [] : (spec["initContainers"].elements + spec["containers"].elements).map(Self.startupTime)
+    allowance = Self.grace + (pod.isBeingDeleted ? .seconds(stopping) : startups.max() ?? .zero)
+    isTimedByNode = deadline != nil && !pod.isBeingDeleted && pod.condition("Ready") != nil
     let crash: Timestamp? = pod.object["status"]["containerStatuses"].elements.compactMap(Self.lastCrash).max()
     // A run that is older than the pod's sandbox was ended with the former one, as by `martlet down`.
     let sandbox: Timestamp? = pod.condition("PodReadyToStartContainers")?["lastTransitionTime"].timestamp
@@ -52,6 +62,21 @@ public struct PodHealth: Sendable {
     } else {
       crashEnd = nil
     }
+  }
+
+  /// The same pod with its times on the reader's clock, so that judging it compares no two clocks.
+  ///
+  /// - Parameters:
+  ///   - written: when the pod was last written, at the latest. This also bounds the times of a clock that was set.
+  ///   - lead: how far the node's clock is ahead of the reader's; nil if that is unknown.
+  public func rebased(written: Timestamp, lead: Duration?) -> PodHealth {
+    var pod: PodHealth = self
+    if let deadline {
+      let latest: Timestamp = written.adding(allowance)
+      pod.deadline = (isTimedByNode ? lead : nil).map { min(deadline.adding(.zero - $0), latest) } ?? latest
+    }
+    pod.crashEnd = crashEnd.map { min($0.adding(.zero - (lead ?? .zero)), written.adding(Self.crashMemory)) }
+    return pod
   }
 
   /// Whether a container's run has ended unseen, as by a reboot. Its exit code is then made up.
@@ -114,7 +139,7 @@ extension PodView {
 /// Names an object.
 public struct Subject: Sendable {
   let apiVersion: String
-  let kind: String
+  public let kind: String
   public let namespace: String
   public let name: String
   public let uid: String

@@ -86,4 +86,9 @@ extension Trouble {
   public init(_ subject: Subject, summary: String, cause: String) {
     self.init(subject: subject, isFailing: true, pod: nil, summary: summary, cause: cause)
   }
+
+  /// An object that runs no pods, and is so new that what it lacks may be on its way.
+  public init(starting subject: Subject, summary: String, cause: String) {
+    self.init(subject: subject, isFailing: false, pod: nil, summary: summary, cause: cause)
+  }
 }

@@ -18,14 +18,16 @@ public struct Workload: Sendable {
   let isFinished: Bool
   let isIdle: Bool
   /// When a Deployment last made progress; otherwise the creation, or nil once a controller has looked.
-  let podlessSince: Timestamp?
+  private(set) var podlessSince: Timestamp?
   /// The message of a condition by which the controller reports a failure.
   let failure: String?
+  private let podLabels: Value
 
   public init(_ object: Value) {
     let (view, status): (AnyObjectView, Value) = (AnyObjectView(object), object["status"])
     subject = Subject(view, apiVersion: object["apiVersion"].string ?? "", kind: object["kind"].string ?? "")
     (controllerUID, created) = (view.controllerUID, view.creationTime ?? Timestamp(secondsSinceEpoch: 0))
+    podLabels = object["spec"]["template"]["metadata"]["labels"]
     let replicas: Int64? = status["desiredNumberScheduled"].integer ?? object["spec"]["replicas"].integer
     wanted = view.isBeingDeleted ? 0 : replicas ?? 0
     ready = status["numberReady"].integer ?? status["readyReplicas"].integer ?? 0
@@ -43,5 +45,25 @@ public struct Workload: Sendable {
     }
     let cause: Value? = view.condition("ReplicaFailure").flatMap { $0["status"] == "True" ? .some($0) : nil } ?? failed
     failure = view.isBeingDeleted ? nil : cause.map { $0["message"].string ?? $0["reason"].string ?? "" }
+  }
+
+  /// The same workload with its time on the reader's clock, by which it was last written at `written`.
+  public func rebased(written: Timestamp) -> Workload {
+    var workload: Workload = self
+    if podlessSince != nil { workload.podlessSince = written }
+    return workload
+  }
+
+  public var wantsPods: Bool { wanted > 0 }
+
+  /// Whether a Service's selector is meant for this workload's pods, even if it has none now.
+  public func isSelected(by selector: Value) -> Bool {
+    // A ReplicaSet of an earlier revision will never have pods again.
+    if subject.kind == "ReplicaSet", controllerUID != nil { return false }
+    return selector.members.allSatisfy { label in
+      podLabels[label.key] == label.value
+        || label.key == "statefulset.kubernetes.io/pod-name"
+          && label.value.string?.hasPrefix(subject.name + "-") == true
+    }
   }
 }

@@ -26,12 +26,14 @@ struct Room: Sendable {
 struct PodEntry: CensusEntry {
   let health: PodHealth
   let node: String
+  /// Whether its containers have started, and it isn't being deleted.
+  let isStarted: Bool
   /// The pod's resource requests; zero if the pod has finished.
   let requests: Room
 
   init(_ object: Value) {
     let pod = PodView(object)
-    node = pod.nodeName
+    (node, isStarted) = (pod.nodeName, pod.phase == .running && !pod.isBeingDeleted)
     let amounts = pod.requests
     requests = pod.isFinished ? Room() : Room(cpu: amounts["cpu"].milliValue, memory: amounts["memory"].value, pods: 1)
     health = PodHealth(pod)

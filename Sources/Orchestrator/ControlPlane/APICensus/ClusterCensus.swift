@@ -19,6 +19,8 @@ package actor ClusterCensus {
     static let nodesPerPage = 200
     static let namespaces = 12
     static let failingPods = 8
+    /// How long a running pod may be not ready while its Service has no other. An outage must show within a minute.
+    static let outageGrace: Duration = .seconds(40)
   }
 
   package struct NodeQuery: Sendable {
@@ -86,13 +88,31 @@ package actor ClusterCensus {
   /// - Parameters:
   ///   - namespace: empty for all.
   ///   - resources: those of `Workload.resources` that the user may list.
-  package func troubles(in namespace: String, of resources: [String], at now: Timestamp) async -> [Trouble] {
+  ///   - outages: Services that have no ready pod. Their running pods get less time to become ready.
+  package func troubles(in namespace: String, of resources: [String], by clocks: ClusterClocks, outages: [ServiceView])
+    async -> [Trouble]
+  {
     await refresh()
-    func inScope<Entry>(_ entries: Entries<Entry>) -> [Entry] {
-      entries.compactMap { namespace.isEmpty || $0.object.namespace == namespace ? $0.entry : nil }
+    let selectors: [String: [LabelSelector]] = Dictionary(grouping: outages, by: \.namespace).mapValues {
+      $0.map { LabelSelector(labels: $0.selector) }
+    }
+    func health(_ object: StoredObject, _ pod: PodEntry) -> PodHealth {
+      let isAwaited: Bool =
+        selectors[object.namespace]?.contains { $0.matches(object.labels) } == true && pod.isStarted
+      return clocks.health(of: pod, object, sooner: isAwaited ? PodHealth.grace - Limits.outageGrace : .zero)
+    }
+    func inScope<Entry>(_ entries: Entries<Entry>) -> Entries<Entry> {
+      namespace.isEmpty ? entries : entries.filter { $0.object.namespace == namespace }
     }
     return Trouble.find(
-      workloads: resources.flatMap { inScope(workloads[$0] ?? []) }, pods: inScope(pods).map(\.health), now: now)
+      workloads: resources.flatMap { inScope(workloads[$0] ?? []) }.map { $1.rebased(written: clocks.written($0)) },
+      pods: inScope(pods).map(health), now: clocks.now)
+  }
+
+  /// All workloads, by their namespaces.
+  package func workloadsByNamespace() async -> [String: [Workload]] {
+    await refresh()
+    return Dictionary(grouping: workloads.values.joined().map(\.entry), by: \.subject.namespace)
   }
 
   package func nodeStates() async -> [(name: String, ready: String, isCordoned: Bool, pressures: [String])] {

@@ -12,6 +12,16 @@ struct Hop: Sendable {
   var text: String
   /// References to the objects to look at next.
   var objects: [Value] = []
+  /// For ``SiteSurvey``: what a hop is about, where a broken one needn't be a fault or a sound one may hide one.
+  var topic: Topic?
+
+  enum Topic: Sendable {
+    case selector(ServiceView)
+    case readiness(ServiceView)
+    case targetPort
+    /// The ready endpoints of a Service's port.
+    case endpoints([(endpoint: Value, port: Int64)])
+  }
 
   init(_ state: State, _ text: String) { (self.state, self.text) = (state, text) }
 
@@ -21,6 +31,12 @@ struct Hop: Sendable {
       self.init(.unknown, "Not checked: \((error as? Unread)?.cause ?? "\(error)").")
     }
     self.name = name
+  }
+
+  func about(_ topic: Topic) -> Hop {
+    var hop: Hop = self
+    hop.topic = topic
+    return hop
   }
 
   func about(_ kind: String, _ views: [some ObjectView]) -> Hop {

@@ -1,6 +1,5 @@
 import IngressRules
 import KubeAPI
-import NIOSSL
 import Primitives
 
 /// The hops from an Ingress to its Services. `IngressRules` decides, as it does for the controller.
@@ -14,6 +13,22 @@ struct IngressHops {
   private let classes: IngressClasses
   /// Empty if the caller may not list the IngressClasses and the Ingresses of all namespaces.
   private var owners: IngressOwners = IngressOwners()
+
+  /// The Ingresses of ours by their hosts, where many are traced together.
+  private var sharers: [String: [Rival]]?
+
+  typealias Rival = (view: IngressView, settings: IngressSettings)
+
+  /// One of many traces, which share what concerns all Ingresses.
+  init(
+    _ object: Value, _ readings: Readings, now: Timestamp, classes: IngressClasses, owners: IngressOwners,
+    sharers: [String: [Rival]]
+  ) {
+    ingress = IngressView(object)
+    settings = IngressSettings(ingress)
+    (self.readings, self.now, self.classes, self.sharers) = (readings, now, classes, sharers)
+    ingress.refusals = owners.refusals(of: ingress.ownerKey)
+  }
 
   init(_ object: Value, _ readings: Readings, now: Timestamp) {
     ingress = IngressView(object)
@@ -109,10 +124,13 @@ struct IngressHops {
 
   // MARK: Rules
 
-  private typealias Rivals = (ingresses: [(view: IngressView, settings: IngressSettings)], caveat: String)
+  private typealias Rivals = (ingresses: [Rival], caveat: String)
 
   /// The other Ingresses of ours that share a host with this one.
   private func rivals() -> Rivals {
+    if let sharers {
+      return (Set(ingress.hosts).flatMap { sharers[$0] ?? [] }.filter { $0.view.ownerKey != ingress.ownerKey }, "")
+    }
     let everywhere = try? readings.all(.ingresses)
     let found = everywhere ?? (try? readings.all(.ingresses, in: ingress.namespace))
     let hosts = Set(ingress.hosts)
@@ -181,14 +199,11 @@ struct IngressHops {
       return Hop(.broken, IngressProblem.missingSecret(name).message + ".")
     }
     func hop(_ state: Hop.State, _ text: String) -> Hop { Hop(state, text).about("Secret", [AnyObjectView(object)]) }
-    let secret: TLSSecret
-    do { secret = try TLSSecret(object) } catch { return hop(.broken, error.message + ".") }
-    let (subject, leaf) = ("The certificate in Secret \"\(name)\"", secret.chain[0])
-    let start = Timestamp(secondsSinceEpoch: Int64(leaf.notValidBefore))
+    let secret: CertificateFacts
+    do { secret = try .of(object) } catch { return hop(.broken, error.message + ".") }
+    let (subject, start, names) = ("The certificate in Secret \"\(name)\"", secret.start, secret.names)
     if secret.expiry < now { return hop(.broken, "\(subject) expired at \(secret.expiry).") }
     if now < start { return hop(.broken, "\(subject) is not valid before \(start).") }
-    let names = leaf._subjectAlternativeNames().filter { $0.nameType == .dnsName }
-      .map { String(decoding: $0.contents, as: UTF8.self).lowercased() }
     guard host.isEmpty || names.contains(where: covers) else {
       return hop(
         .broken, "\(subject) is not for \(host): its DNS names are \(names.isEmpty ? "missing" : listed(names)).")

@@ -37,6 +37,10 @@ final class Readings {
   private var answers: [ObjectRead: Result<[Value], Unread>] = [:]
   private var objectCount: Int = 0
   private(set) var missing: [ObjectRead] = []
+  /// Answers each read at once, so that none is ever missing.
+  private let source: ((ObjectRead) -> [Value]?)?
+
+  init(source: ((ObjectRead) -> [Value]?)? = nil) { self.source = source }
 
   /// - Parameter objects: nil if the caller may not read them.
   func record(_ objects: [Value]?, for read: ObjectRead) {
@@ -75,6 +79,7 @@ final class Readings {
   }
 
   private func answer(_ read: ObjectRead) throws(Unread) -> [Value] {
+    if answers[read] == nil, let source { record(source(read), for: read) }
     if let answer = answers[read] { return try answer.get() }
     if objectCount < Trace.Limits.objects, !missing.contains(read) { missing.append(read) }
     // A user sees this error only if the read is never made. Otherwise the core runs again with the result.

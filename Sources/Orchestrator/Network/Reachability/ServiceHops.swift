@@ -29,8 +29,9 @@ struct ServiceHops {
     if service.selector.isEmpty {
       return [Hop("Selector") { Hop(.ok, "The Service has no selector: its EndpointSlices are written by others.") }]
     }
-    let selection = Hop("Selector", judge: selection)
-    return selection.state == .ok ? [selection, Hop("Readiness", judge: readiness)] : [selection]
+    let selection = Hop("Selector", judge: selection).about(.selector(service))
+    return selection.state == .ok
+      ? [selection, Hop("Readiness", judge: readiness).about(.readiness(service))] : [selection]
   }
 
   /// - Parameter port: an entry of `spec.ports`.
@@ -46,7 +47,8 @@ struct ServiceHops {
       pod.number(of: target, port.transport).map { PolicyHops.Target(pod: pod, port: $0, transport: port.transport) }
     }
     let policies = PolicyHops(source: source, readings: readings, isV6: spec["ipFamilies"].strings.first == "IPv6")
-    return [Hop("Target port") { targetPort(target, port.transport, serving) }, endpoints] + policies.hops(to: targets)
+    let declared: Hop = Hop("Target port") { targetPort(target, port.transport, serving) }.about(.targetPort)
+    return [declared, endpoints] + policies.hops(to: targets)
   }
 
   private func address() -> Hop {
@@ -177,9 +179,17 @@ struct ServiceHops {
   private func endpoints(of port: Value) throws -> Hop {
     let slices = try readings.all(
       .endpointslices, in: service.namespace, matching: "kubernetes.io/service-name=\(service.name)")
-    let all = slices.filter { slice in
-      slice["ports"].elements.contains { $0["name"].string ?? "" == port["name"].string ?? "" }
-    }.flatMap { $0["endpoints"].elements }
+    let placed: [(endpoint: Value, port: Int64)] = slices.flatMap { slice -> [(endpoint: Value, port: Int64)] in
+      guard let own = slice["ports"].elements.first(where: { $0["name"].string ?? "" == port["name"].string ?? "" })
+      else { return [] }
+      return slice["endpoints"].elements.map { ($0, own["port"].integer ?? 0) }
+    }
+    let hop: Hop = judge(placed.map(\.endpoint), of: port)
+    return port.transport == "TCP"
+      ? hop.about(.endpoints(placed.filter { $0.endpoint["conditions"]["ready"] != false })) : hop
+  }
+
+  private func judge(_ all: [Value], of port: Value) -> Hop {
     let ready = all.filter { $0["conditions"]["ready"] != false }
     if ready.isEmpty {
       if all.contains(where: { $0["conditions"]["serving"] == true }) {

@@ -44,6 +44,8 @@ class Verdicts(Case):
 
         site = shop.ingress("site", NAMESPACE, shop.HOST_NAME, "back", "")
         del site["spec"]["tls"]
+        # A site without a pod is failing.
+        run_back(self.api, "back", "solo", 30080)
         self.api.apply(site)
         wait_until("the Ingress has an address", addresses)
         self.restart("--no-ingress")

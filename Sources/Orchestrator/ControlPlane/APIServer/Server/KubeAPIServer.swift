@@ -39,6 +39,8 @@ public final class KubeAPIServer: Sendable {
     public var emulatedVersion: KubernetesVersion?
     /// The peer URL of this machine's store member, where each member stands for a control-plane machine.
     public var ownStoreMember: String?
+    /// The name under which this server's supervisor reports the machine's health; nil if no supervisor does.
+    public var machineName: String?
     public var bindAddress = "127.0.0.1"
     /// 0 takes any free port.
     public var port = 6443
@@ -168,6 +170,7 @@ public final class KubeAPIServer: Sendable {
   private let nodes: NodeConnector
   private let aggregation: Aggregation
   private let flows: FlowController
+  private let evidence: ClusterEvidence
   /// What the port is encrypted by.
   private let tls: Mutex<TLSSettings>
   private let logger: Logger
@@ -251,12 +254,14 @@ public final class KubeAPIServer: Sendable {
     let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
     flows = FlowController(inFlight)
     let survey: StoreSurvey = StoreSurvey(configuration, group: group)
+    evidence = ClusterEvidence(cache: cache, ownMachine: configuration.machineName)
     let endpoints: ServerEndpoints = ServerEndpoints(
       documents: APIDocuments(
         scheme: scheme, serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
         others: { [aggregation] in aggregation.extensions.keys.sorted { $0.apiVersion < $1.apiVersion } }),
       aggregation: aggregation,
       pages: PageEndpoints(
+        evidence: evidence,
         sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes,
         backups: configuration.backups, upgrade: configuration.upgrade, archive: configuration.archive),
       clusterVersion: VersionEndpoint(
@@ -272,7 +277,8 @@ public final class KubeAPIServer: Sendable {
       requestTimeout: configuration.requestTimeout,
       flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),
       heartbeats: HeartbeatBatcher(storeLoop: storeLoop), auditLog: auditLog,
-      addMetrics: { [auditLog, cache, flows] page in
+      addMetrics: { [auditLog, cache, flows, evidence] page in
+        evidence.addMetrics(to: &page)
         flows.addMetrics(to: &page)
         accountTokens.addMetrics(to: &page)
         auditLog.addMetrics(to: &page)
@@ -280,7 +286,15 @@ public final class KubeAPIServer: Sendable {
         configuration.addMetrics(&page)
       },
       logger: logger)
-    let webUI = WebUI(sessions: sessions) { await router.handle($0) }
+    let webUI = WebUI(sessions: sessions) { request in
+      // The page of metrics is written without waiting, so its verdict is found first.
+      if request.target.segments.first == "metrics",
+        request.connection.clientCertificate != nil || request.fields.contains("Authorization")
+      {
+        await endpoints.pages.sharedVerdict()
+      }
+      return await router.handle(request)
+    }
     handle = { await webUI.handle($0) }
     var policy = HTTPListener.Policy()
     policy.timeLimit = { router.timeLimit(of: $0) }
@@ -501,7 +515,8 @@ public final class KubeAPIServer: Sendable {
       report: ClusterBuilds.report(of: configuration), publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, makesStorageClass: configuration.makesStorageClass,
       authorityPEM: credentials.pki?.authorityPEM,
-      extensionAuthentication: credentials.extensionAuthentication, now: environment.now, logger: logger)
+      extensionAuthentication: credentials.extensionAuthentication, now: environment.now, logger: logger,
+      onServers: { [evidence] in evidence.note(servers: $0) })
   }
 
   /// Serves until cancelled; then says for a while that it is about to stop, and drains.
@@ -531,6 +546,7 @@ public final class KubeAPIServer: Sendable {
     var answered = MonotonicTime.now
     while !Task.isCancelled {
       health.probeLog()
+      evidence.noteRevision()
       do throws(StoreError) {
         _ = try await registry.reader.revisions.read()
         answered = .now

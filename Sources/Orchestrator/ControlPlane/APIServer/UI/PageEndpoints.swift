@@ -19,6 +19,7 @@ import RequestHandlers
 /// | `links` (POST) | the secret of a one-time link with the caller's rights | a certificate or a token |
 /// | `session` | who the caller is | |
 /// | `documents` (POST) | the YAML documents of the body as JSON: the page has no parser | |
+/// | `machine` (POST) | takes a `MachineRecord`, and answers the `MachinePlan` | to be that node, or `post` on the path |
 /// | `data/status?namespace=` | the `Verdict` | `list` on pods; each further part its own |
 /// | `data/cause?namespace=&name=` | why a pod has trouble | `get` on the pod; `list` on events for details |
 /// | `data/store` | the store's members | `get` on `/metrics` |
@@ -51,6 +52,7 @@ struct PageEndpoints: Sendable {
   let store: StoreSurvey
   let nodes: NodeConnector
   let census: ClusterCensus
+  let evidence: ClusterEvidence
   /// The state of this machine's backups, for the verdict.
   let backups: @Sendable () -> Value
   let upgrade: @Sendable () -> Value
@@ -58,11 +60,12 @@ struct PageEndpoints: Sendable {
   private let explainer = PlacementExplainer()
 
   init(
+    evidence: ClusterEvidence,
     sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector,
     backups: @escaping @Sendable () -> Value, upgrade: @escaping @Sendable () -> Value, archive: MachineArchive?
   ) {
     (self.nodes, self.backups, self.upgrade) = (nodes, backups, upgrade)
-    self.sessions = sessions
+    (self.sessions, self.evidence) = (sessions, evidence)
     self.authorizer = authorizer
     self.store = store
     self.reader = reader
@@ -74,6 +77,7 @@ struct PageEndpoints: Sendable {
     guard !user.isAnonymous else { throw .unauthorized }
     let path = request.target.segments.dropFirst().joined(separator: "/")
     if path == "session" { return .json(user.value) }
+    if path == "machine" { return .json(try await receive(request, of: user)) }
     guard request.method == (["links", "documents"].contains(path) ? "POST" : "GET") else { throw .methodNotAllowed }
     if path == "documents" { return .json(try documents(in: request.body)) }
     if path == "links" { return .json(try await link(request, user), status: 201) }
@@ -93,7 +97,7 @@ struct PageEndpoints: Sendable {
     case "data/pods":
       _ = try await list("pods", in: namespace, by: user)
       return .json(await census.pods(in: namespace, at: .now))
-    case "data/status": return .json(try await verdict(in: namespace, for: user))
+    case "data/status": return .json(try await status(in: namespace, for: user))
     case "data/cause": return .json(try await cause(of: text("name"), in: namespace, for: user))
     case "data/nodes":
       _ = try await list("nodes", by: user)

@@ -42,6 +42,9 @@ actor StoreSurvey {
     }
   }
 
+  /// False for a store in this process, which has no members.
+  nonisolated var hasEndpoints: Bool { !endpoints.isEmpty }
+
   func members() async -> Value {
     if let survey, isSurveying || .now - survey.began < Limits.interval { return await survey.result.value }
     isSurveying = true

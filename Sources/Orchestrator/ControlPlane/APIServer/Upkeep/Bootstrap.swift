@@ -47,6 +47,8 @@ struct Bootstrap: Sendable {
   let extensionAuthentication: Value
   let now: @Sendable () -> Timestamp
   let logger: Logger
+  /// Gets the leases of all running API servers, whenever they were read.
+  let onServers: @Sendable ([Value]) -> Void
 
   /// Tries until everything is there, then keeps the endpoints current until cancelled.
   func run() async {
@@ -417,6 +419,7 @@ struct Bootstrap: Sendable {
     }
     // This server runs, so its renewal is merely late. Without endpoints no pod would reach it.
     if page.records.isEmpty, !isStopping { return }
+    onServers(page.records.compactMap { try? Value(json: $0.value) })
     var ports: [Int: [String]] = [:]
     for record in page.records {
       guard let note = try? Value(json: record.value), let port = note["port"].int,

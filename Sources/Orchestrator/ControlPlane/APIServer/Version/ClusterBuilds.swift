@@ -19,6 +19,7 @@ struct ClusterBuilds {
     var report: Value = ["newestVersion": Value(KubernetesVersion.newest.description)]
     report["emulatedVersion"] = Value(configuration.emulatedVersion?.description)
     report["storeMember"] = Value(configuration.ownStoreMember)
+    report["machine"] = Value(configuration.machineName)
     return report
   }
 

@@ -1,3 +1,4 @@
+import ClusterHealth
 import Containers
 import Devices
 import HTTP1Client
@@ -221,6 +222,9 @@ extension Agent {
     ]
     let namespace = "kube-node-lease"
     var metadata: Value = ["name": Value(settings.nodeName), "namespace": Value(namespace)]
+    if let machine = settings.machineName, let time = spec["renewTime"].string {
+      metadata["annotations"] = MachineMark.annotations(machine: machine, renewTime: time)
+    }
     // The lease goes with its node, once that is known.
     if let uid = nodeReference.withLock({ $0["metadata"]["uid"].string }), uid != settings.nodeName {
       metadata["ownerReferences"] = [

@@ -60,6 +60,8 @@ public final class Agent: Sendable {
     public var shutdownGrace: Duration = .seconds(10)
     /// How long the node's lease lasts; it is renewed four times as often.
     public var leaseSeconds = 40
+    /// The name under which the agent's supervisor reports the machine's health; nil if no supervisor does.
+    public var machineName: String?
     /// What the names of services end in.
     public var clusterDomain = "cluster.local"
     /// Whom pods ask for names; nil for the agent itself, on the pods' gateway.

@@ -4,7 +4,7 @@ import SnapshotStorage
 
 extension BackupStatus {
   /// The backups' part of the cluster's verdict; null without a schedule.
-  static func report(of directory: String) -> Value {
+  public static func report(of directory: String) -> Value {
     do {
       guard let status = try read(in: directory) else { return .null }
       return [

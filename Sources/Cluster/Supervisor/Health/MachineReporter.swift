@@ -1,0 +1,200 @@
+import ClusterHealth
+import ClusterPlan
+import Glibc
+import HTTP1Client
+import HealthEvidence
+import KubeAPI
+import KubeClient
+import Linux
+import Machines
+import Primitives
+import SnapshotStorage
+
+/// Tries the parts' checks, and sends the machine's ``MachineRecord`` to every API server.
+///
+/// It runs beside the supervisor's loop and writes no file, so it can still say that the disk or that loop hangs.
+actor MachineReporter {
+  private enum Limits {
+    /// The supervisor's loop comes round every 2 s, but waits for a store without a quorum.
+    static let loopSilence: Duration = .seconds(45)
+  }
+
+  /// What the supervisor's loop knows.
+  struct Facts: Sendable, Equatable {
+    struct Process: Sendable, Equatable {
+      let name: String
+      let pid: pid_t?
+      let history: ProcessHistory
+    }
+
+    var processes: [Process]
+    var holdsVirtualIP: Bool
+    /// The API servers that the machine has ever heard of. One that has just started is in no plan yet.
+    var knownServers: [Kubeconfig.Server]
+  }
+
+  private let shape: ClusterShape
+  private let checks: [MachineCheck]
+  private let disk: BlockingWork = BlockingWork()
+  private var facts: (latest: Facts, time: Duration)
+  private var ledger: CheckLedger = CheckLedger()
+  private var plan: MachinePlan?
+  private var links: [Kubeconfig.Server: ServerLink] = [:]
+  /// The outcome of the last record at each API server of the plan.
+  private var deliveries: [Attempt] = []
+  /// The backups' problems of the last two rounds. A backup is overdue for a moment when the clock is set forward.
+  private var backupProblems: (former: [MachineRecord.BackupProblem], latest: [MachineRecord.BackupProblem]) = ([], [])
+  /// The pause before the next round, and whether there is news that shouldn't wait for one.
+  private var pause: Task<Void, any Error>?
+  private var hasNews: Bool = false
+  private var rounds: Int = 0
+
+  init(shape: ClusterShape, checks: [MachineCheck], facts: Facts) {
+    (self.shape, self.checks, self.facts) = (shape, checks, (facts, ManagedProcess.uptime))
+  }
+
+  /// To be called each time that the supervisor's loop comes round.
+  func note(_ latest: Facts) {
+    if latest != facts.latest {
+      hasNews = true
+      pause?.cancel()
+    }
+    facts = (latest, ManagedProcess.uptime)
+  }
+
+  /// Returns once the API servers have had the checks' first results, or after a timeout.
+  func waitForFirstRecords() async {
+    let end: ContinuousClock.Instant = .now + MachineCheck.timeout
+    while rounds < 2, .now < end, (try? await Task.sleep(for: .milliseconds(5))) != nil {}
+  }
+
+  /// Runs until the task is cancelled.
+  func run() async {
+    while !Task.isCancelled {
+      let (began, former): (ContinuousClock.Instant, MachinePlan?) = (.now, plan)
+      hasNews = false
+      await tryChecks()
+      if Task.isCancelled { return }
+      let isDelivered: Bool = await deliver(record())
+      rounds += 1
+      // The first record fetches the plan, without which most checks can't run.
+      if rounds == 1 { continue }
+      let isEager: Bool =
+        (ledger.isUnsettled || !backupProblems.latest.isEmpty) && plan != nil || plan != former || !isDelivered
+      let (quiet, eager): (Duration, Duration) = MachineRecord.Limits.interval
+      if !isEager, !hasNews {
+        let sleep: Task<Void, any Error> = Task { try await Task.sleep(until: began + quiet) }
+        pause = sleep
+        _ = await withTaskCancellationHandler {
+          await sleep.result
+        } onCancel: {
+          sleep.cancel()
+        }
+      }
+      if .now < began + eager { try? await Task.sleep(until: began + eager) }
+    }
+  }
+
+  // MARK: Trying
+
+  private func tryChecks() async {
+    let rest: MachinePlan? = plan.map { ledger.remainder(of: $0) }
+    let running: [Task<[Attempt], Never>] = checks.map { check in Task { await check.run(rest) } }
+    var attempts: [Attempt] = [await tryDisk()] + deliveries
+    for task in running { attempts += await task.value }
+    let now: Duration = ManagedProcess.uptime
+    for process in facts.latest.processes {
+      let isStopped: Bool = process.pid.map { ProcessStatus(of: "\($0)")?.state == "T" } ?? false
+      attempts.append(
+        Attempt(
+          "the process \(process.name)",
+          problem: isStopped ? "is stopped by a signal" : process.history.problem(at: now)))
+    }
+    attempts.append(
+      Attempt("the supervisor", problem: now - facts.time > Limits.loopSilence ? "hangs, and restarts no process" : nil)
+    )
+    ledger.take(attempts, at: now)
+  }
+
+  private func tryDisk() async -> Attempt {
+    let (directory, hasBackups): (String, Bool) = (shape.directory, !shape.isWorker)
+    let found: (problem: String?, backups: Value)? = await disk.run(within: MachineCheck.timeout) {
+      (Self.diskProblem(in: directory), hasBackups ? BackupStatus.report(of: directory) : Value.null)
+    }
+    guard let found else { return Attempt("the disk of \(directory)", .failed("doesn't answer")) }
+    backupProblems = (
+      backupProblems.latest,
+      Verdict.problems(ofBackups: found.backups).map { .init(headline: $0.headline, cause: $0.cause) }
+    )
+    return Attempt("the disk of \(directory)", problem: found.problem)
+  }
+
+  /// Writes nothing, and blocks for as long as the disk does.
+  private static func diskProblem(in directory: String) -> String? {
+    func problem(_ verb: String) -> String { "can't be \(verb): \(errorText(errno)); look for disk errors in 'dmesg'" }
+    // The kernel asks for write access before it looks for the file, and waits while the file system is frozen.
+    if unlink(directory + "/run/no-such-file") != 0, [EROFS, EIO].contains(errno) { return problem("written") }
+    // Linux's O_DIRECT makes the read reach the device. A file system without it refuses the flag.
+    let file: Int32 = open(directory + "/run/nodes.json", O_RDWR | O_CLOEXEC | __O_DIRECT)
+    guard file >= 0 else { return [EROFS, EIO].contains(errno) ? problem("written") : nil }
+    defer { close(file) }
+    let block: UnsafeMutableRawPointer = .allocate(byteCount: 4_096, alignment: 4_096)
+    defer { block.deallocate() }
+    return read(file, block, 4_096) < 0 && errno == EIO ? problem("read") : nil
+  }
+
+  // MARK: Sending
+
+  private func record() -> MachineRecord {
+    var record: MachineRecord = MachineRecord(name: shape.machineName)
+    record.nodes = shape.nodes.map(\.name)
+    record.processes = facts.latest.processes.map { $0.history.process(named: $0.name) }
+    (record.checks, record.closedEndpoints) = (ledger.checks, ledger.closedEndpoints)
+    record.backupProblems = backupProblems.former.isEmpty ? [] : backupProblems.latest
+    (record.virtualIP, record.holdsVirtualIP) = (shape.virtualIP?.description, facts.latest.holdsVirtualIP)
+    return record
+  }
+
+  /// - Returns: whether a server has answered, and all of the plan.
+  private func deliver(_ record: MachineRecord) async -> Bool {
+    let own: [String] = shape.isWorker ? [] : (shape.addresses + shape.options.externalAddresses).map(\.description)
+    let others: [MachinePlan.Server] = (plan?.servers ?? []).filter {
+      !own.contains($0.host) || !shape.apiPorts.contains($0.port)
+    }
+    var servers: Set<Kubeconfig.Server> = Set(shape.apiPorts.map { Kubeconfig.Server(host: "127.0.0.1", port: $0) })
+    servers.formUnion(facts.latest.knownServers + others.map { Kubeconfig.Server(host: $0.host, port: $0.port) })
+    if servers.isEmpty, let first = shape.state.workerOf.flatMap({ Kubeconfig.Server(url: $0) }) { servers = [first] }
+    links = Dictionary(
+      uniqueKeysWithValues: servers.map { ($0, links[$0] ?? ServerLink(to: $0, kubeconfig: shape.ownKubeconfig)) })
+    let body: [UInt8] = record.value.json
+    var (problems, plans): ([Kubeconfig.Server: String], [(server: String, plan: MachinePlan)]) = ([:], [])
+    for (server, task) in links.mapValues({ link in Task { await link.send("POST", MachineRecord.path, body: body) } })
+    {
+      switch await task.value {
+      case .failure(let failure): problems[server] = failure.description
+      case .success(let (status, answer)):
+        let value: Value = (try? Value(json: answer)) ?? .null
+        if status == 200 { plans.append(("\(server)", MachinePlan(value))) }
+        // An earlier release takes no records.
+        if ![200, 404, 405].contains(status) {
+          problems[server] = "answers \(status): \(value["message"].string ?? "")"
+        }
+      }
+    }
+    // The plan is always that of the same server, so that it rests.
+    plan = plans.min { $0.server < $1.server }?.plan ?? plan
+    deliveries = others.map { other in
+      let server: Kubeconfig.Server = Kubeconfig.Server(host: other.host, port: other.port)
+      return Attempt("the API server \(server)", problem: problems[server], peer: other.machine ?? other.host)
+    }
+    return problems.count < servers.count && deliveries.allSatisfy { $0.outcome == .passed }
+  }
+}
+
+extension ClusterShape {
+  /// The machine's name in the verdict: that of its first node.
+  var machineName: String { nodes.first?.name ?? "\(Machine.hostname) (\(address))" }
+
+  /// The machine's own credentials.
+  var ownKubeconfig: String { isWorker ? nodes.first.map(kubeconfig(of:)) ?? "" : kubeconfig }
+}

@@ -1,0 +1,53 @@
+import ClusterPlan
+import HealthEvidence
+import KubeClient
+import Machines
+import Primitives
+
+extension APIServers {
+  var checks: [MachineCheck] {
+    shape.apiPorts.map { port in
+      let link: ServerLink = ServerLink(
+        to: Kubeconfig.Server(host: "127.0.0.1", port: port), kubeconfig: shape.kubeconfig)
+      return MachineCheck { _ in
+        let name: String = "the API server at port \(port)"
+        switch await link.send("GET", "/readyz") {
+        case .failure(let failure): return [Attempt(name, .failed(failure.description))]
+        case .success(let (status, body)):
+          let failed: [Substring] = String(decoding: body, as: UTF8.self).split(separator: "\n").filter {
+            $0.hasPrefix("[-]")
+          }
+          let cause: String = failed.first.map { String($0.dropFirst(3)) } ?? "status \(status)"
+          return [Attempt(name, problem: status == 200 ? nil : "is not ready: \(cause)")]
+        }
+      }
+    }
+  }
+}
+
+extension HistoryGate {
+  var checks: [MachineCheck] {
+    [
+      MachineCheck { [watch] _ in
+        [Attempt("the store", problem: watch.record.claim.isSplit ? "is split: another history of it serves too" : nil)]
+      }
+    ]
+  }
+}
+
+/// The API server asks each member itself, and is not ready without its own.
+extension StoreMembers { var checks: [MachineCheck] { [] } }
+
+/// The API server watches the leaders' Leases, and the record has the state of the backups.
+extension ControlLoops { var checks: [MachineCheck] { [] } }
+
+/// The nodes' checks run in these networks, and reach these sockets.
+extension NodeNetworks { var checks: [MachineCheck] { [] } }
+extension IngressSockets { var checks: [MachineCheck] { [] } }
+
+/// These parts serve nothing once they have started.
+extension MemberIdentity { var checks: [MachineCheck] { [] } }
+extension NodeIdentity { var checks: [MachineCheck] { [] } }
+extension KeyOrders { var checks: [MachineCheck] { [] } }
+extension RestoredStore { var checks: [MachineCheck] { [] } }
+extension RehearsalFence { var checks: [MachineCheck] { [] } }

@@ -1,0 +1,59 @@
+import HTTP1Client
+import KubeAPI
+import KubeClient
+import NIOCore
+import NIOSSL
+import Primitives
+import Synchronization
+import TLSTrust
+
+/// A connection to one API server, with the machine's credentials. Unlike a client, it never turns to another server.
+final class ServerLink: Sendable {
+  private static let mostBytes: Int = 8 << 20
+
+  let server: Kubeconfig.Server
+  private let kubeconfig: String
+  /// Nil after a failure, so that the next request reads the credentials again.
+  private let connection: Mutex<(pool: HTTPConnectionPool, token: String?)?> = Mutex(nil)
+
+  init(to server: Kubeconfig.Server, kubeconfig: String) { (self.server, self.kubeconfig) = (server, kubeconfig) }
+
+  deinit { connection.withLock { $0?.pool.cut() } }
+
+  /// - Returns: the response, or the rest of a sentence about the server.
+  func send(_ method: String, _ path: String, body: [UInt8] = []) async -> Result<
+    (status: Int, body: [UInt8]), StartFailure
+  > {
+    do {
+      let (pool, token): (HTTPConnectionPool, String?) = try connection.withLock { $0 } ?? connect()
+      let headers: [(name: String, value: String)] =
+        [("user-agent", "martlet-up"), ("content-type", "application/json")]
+        + (token.map { [("authorization", "Bearer " + $0)] } ?? [])
+      let request: OutgoingRequest = OutgoingRequest(method: method, target: path, headers: headers, body: body)
+      let response: IncomingResponse = try await pool.send(
+        request, headTimeout: TimeAmount(MachineCheck.timeout), isRepeatable: true)
+      let answer: [UInt8] = try await response.body.collect(limit: Self.mostBytes)
+      if response.status == 401 { disconnect() }
+      return .success((response.status, answer))
+    } catch {
+      disconnect()
+      return .failure(StartFailure("doesn't answer: " + ConnectionFailureText.plain("\(error)")))
+    }
+  }
+
+  private func disconnect() { connection.withLock { $0.take() }?.pool.cut() }
+
+  private func connect() throws -> (pool: HTTPConnectionPool, token: String?) {
+    func text(_ bytes: [UInt8]?) -> String { String(decoding: bytes ?? [], as: UTF8.self) }
+    let keys: Kubeconfig = try Kubeconfig(path: kubeconfig)
+    var tls: TLSConfiguration = try .client(trusting: text(keys.authorityPEM))
+    if keys.certificatePEM != nil { try tls.present(certificate: text(keys.certificatePEM), key: text(keys.keyPEM)) }
+    var settings: HTTPConnectionPool.Settings = .init(host: server.host, port: server.port, tls: tls)
+    (settings.connectTimeout, settings.bodyTimeout) = (
+      TimeAmount(MachineCheck.timeout), TimeAmount(MachineCheck.timeout)
+    )
+    let made: (pool: HTTPConnectionPool, token: String?) = (try HTTPConnectionPool(settings: settings), keys.token)
+    connection.withLock { $0 = made }
+    return made
+  }
+}

@@ -1,0 +1,143 @@
+import ClusterHealth
+import HealthEvidence
+import KubeAPI
+import Testing
+
+@Suite struct MachineBoardTests {
+  private var board = MachineBoard()
+
+  private mutating func send(_ name: String, at second: Int, _ change: (inout MachineRecord) -> Void = { _ in }) throws
+  {
+    var record = MachineRecord(name: name)
+    record.nodes = [name, name + "-2"]
+    change(&record)
+    board.receive(try #require(MachineRecord(try Value(json: record.value.json))), at: .seconds(second))
+  }
+
+  private func verdict(owing: Set<String> = [], at second: Int) -> Value {
+    var verdict = Verdict()
+    board.judge(owing: owing, at: .seconds(second), into: &verdict)
+    return verdict.value
+  }
+
+  private func blamed(_ verdict: Value) -> [String] { verdict["faults"].elements.compactMap { $0["machine"].string } }
+
+  @Test mutating func silenceIsUnknownOnlyWhereARecordIsOwed() throws {
+    #expect(verdict(at: 0)["verdict"] == "healthy")
+    #expect(verdict(owing: ["a"], at: 0)["headlines"] == ["1 machine does not report"])
+    try send("a", at: 10)
+    #expect([45, 46].map { verdict(owing: ["a"], at: $0)["verdict"] } == ["healthy", "unknown"])
+    #expect(blamed(verdict(owing: ["a"], at: 46)) == ["a"])
+    #expect(verdict(at: 46)["verdict"] == "healthy")
+  }
+
+  @Test mutating func aFailureOutweighsSilenceAndAStaleOneIsForgotten() throws {
+    try send("a", at: 0) { $0.checks = [.init(name: "the process proxy-a", state: .failing, detail: "keeps exiting")] }
+    let both = verdict(owing: ["a", "b"], at: 1)
+    #expect(both["verdict"] == "failing" && blamed(both) == ["a", "b"])
+    #expect(both["faults"][0]["cause"] == "On a, the process proxy-a keeps exiting")
+    #expect(verdict(at: 100)["verdict"] == "healthy")
+  }
+
+  @Test mutating func whatOthersCannotReachIsBlamedOnceOnItsMachine() throws {
+    for name in ["a", "b"] {
+      try send(name, at: 0) { $0.checks = [.init(name: "port 80 of c-2", state: .failing, peer: "c-2")] }
+    }
+    try send("c", at: 0)
+    #expect(verdict(at: 1)["headlines"] == ["1 machine is failing"] && blamed(verdict(at: 1)) == ["c"])
+  }
+
+  @Test mutating func aPendingCheckIsNoHealthAndASkippedOneIsListed() throws {
+    try send("a", at: 0) { $0.checks = [.init(name: "DNS", state: .pending)] }
+    #expect(verdict(at: 0)["verdict"] == "starting")
+    try send("a", at: 0) { $0.checks = ["x", "y"].map { .init(name: $0, state: .skipped, detail: "why") } }
+    try send("b", at: 0) { $0.checks = [.init(name: "y", state: .passing)] }
+    #expect(verdict(at: 0)["verdict"] == "healthy" && verdict(at: 0)["notChecked"] == [["what": "x", "why": "why"]])
+  }
+
+  @Test mutating func anyMachinesBackupsCount() throws {
+    try send("b", at: 0) { $0.backupProblems = [.init(headline: "The last backup failed", cause: "disk full")] }
+    #expect(verdict(at: 0)["headlines"] == ["The last backup failed"] && blamed(verdict(at: 0)) == ["b"])
+  }
+
+  @Test mutating func twoHoldersOfTheVirtualIPFailButATakeoverDoesNot() throws {
+    func holds(_ record: inout MachineRecord) { (record.virtualIP, record.holdsVirtualIP) = ("192.0.2.200", true) }
+    try send("a", at: 0, holds)
+    for second in [4, 14] { try send("b", at: second, holds) }
+    #expect(verdict(at: 15)["verdict"] == "healthy" && verdict(at: 15)["virtualIP"]["holders"] == ["b"])
+    try send("a", at: 16, holds)
+    #expect(verdict(at: 16)["headlines"] == ["The virtual IP is on 2 machines"])
+  }
+
+  @Test func aRecordIsBoundedAndAnUnknownStateFails() throws {
+    let check: Value = ["name": Value(String(repeating: "x", count: 9_000)), "state": "newer"]
+    let record = try #require(MachineRecord(["name": "a", "checks": .array(Array(repeating: check, count: 600))]))
+    #expect(record.checks.count == 512 && record.checks[0].name.utf8.count <= 300 && record.checks[0].state == .failing)
+    #expect(MachineRecord(["checks": []]) == nil)
+  }
+
+  @Test func anotherAgentsHeartbeatVoidsTheMark() {
+    let time = "2027-01-01T00:00:00.120000Z"
+    var lease: Value = [
+      "metadata": ["annotations": MachineMark.annotations(machine: "a", renewTime: time)],
+      "spec": ["renewTime": Value(time)],
+    ]
+    #expect(MachineMark.machine(ofLease: lease) == "a")
+    lease["spec"]["renewTime"] = "2027-01-01T00:00:10.120000Z"
+    #expect(MachineMark.machine(ofLease: lease) == nil)
+  }
+}
+
+@Suite struct CheckLedgerTests {
+  private func states(_ rounds: [(second: Int, passes: Bool)], mayBeForbidden: Bool = false) -> String {
+    var ledger = CheckLedger()
+    return rounds.map { second, passes in
+      var attempt = Attempt("port", problem: passes ? nil : "refuses")
+      attempt.mayBeForbidden = mayBeForbidden
+      ledger.take([attempt], at: .seconds(second))
+      return ledger.checks[0].state.rawValue
+    }.joined(separator: " ")
+  }
+
+  @Test func onlyALastingFailureCountsAndOneSuccessEndsIt() {
+    #expect(
+      states([(0, true), (10, false), (17, false), (18, false), (20, true)])
+        == "passing passing passing failing passing")
+    #expect(states([(0, false), (2, true), (9, false)]) == "pending passing passing")
+    #expect(states([(0, false), (8, false)]) == "pending failing")
+  }
+
+  @Test func aPortThatNeverAnsweredMayBeBehindAFirewall() {
+    let rounds = [(0, false), (30, false), (40, true), (50, false), (60, false)]
+    #expect(states(rounds, mayBeForbidden: true) == "skipped skipped passing passing failing")
+  }
+
+  @Test func anEndpointIsTriedUntilItIsOpen() {
+    let endpoint = MachinePlan.Endpoint(address: "10.244.0.2", port: 80, pod: "uid")
+    var (plan, ledger) = (MachinePlan(), CheckLedger())
+    plan.nodes = [.init(name: "a")]
+    (plan.nodes[0].endpoints, plan.nodes[0].pods, plan.balancerPorts) = ([endpoint], [endpoint.address], [8_443])
+    plan.nodes[0].peers = [.init(name: "b", address: "192.0.2.2", ports: [80], pods: [])]
+    #expect(MachinePlan(plan.value) == plan)
+    var attempt = Attempt("endpoint", problem: "refuses")
+    attempt.endpoint = endpoint
+    for second in [0, 10] { ledger.take([attempt], at: .seconds(second)) }
+    #expect(ledger.closedEndpoints == [endpoint.place] && ledger.checks.isEmpty && ledger.remainder(of: plan) == plan)
+    attempt.outcome = .passed
+    ledger.take([attempt], at: .seconds(20))
+    #expect(ledger.closedEndpoints.isEmpty && ledger.remainder(of: plan).nodes[0].endpoints.isEmpty)
+  }
+
+  @Test func threeExitsInTwoMinutesAreALoopUntilARunLasts() {
+    var history = ProcessHistory()
+    history.started(at: .zero)
+    let problems = [10, 30, 50].map { second -> String? in
+      history.exited(at: .seconds(second), error: "signal 9")
+      #expect(history.problem(at: .seconds(second)) != nil)
+      history.started(at: .seconds(second))
+      return history.problem(at: .seconds(second + 1))
+    }
+    #expect(problems == [nil, nil, "keeps exiting, last with signal 9"])
+    #expect(history.problem(at: .seconds(80)) == nil && history.process(named: "proxy").restarts == 3)
+  }
+}
