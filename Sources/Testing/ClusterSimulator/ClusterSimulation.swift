@@ -89,12 +89,14 @@ package final class ClusterSimulation {
     let end: Duration = world.uptime + options.faultyTime
     if startsOldest, oneIn(2) { world.at(end - options.faultyTime / 2, cluster.raiseVersion) }
     startWorkload(until: end, options, requests)
+    let observer: VerdictObserver = VerdictObserver(cluster, endOfFaults: end)
+    observer.start()
     var outcome = Outcome(failure: nil)
     do {
       repeat {
         try world.run(for: Limits.checkInterval)
         data.checkDirectories()
-      } while !world.isStopped && !isAtRest(after: end)
+      } while !world.isStopped && !(observer.hasSeenRecovery && isAtRest(after: end))
       outcome.failure = cluster.story.report
     } catch {
       outcome.failure = "\(error.process) is in a busy loop"

@@ -10,7 +10,7 @@ import Scheduler
 import SimulatedMachines
 
 enum Program: String {
-  case apiserver, controllers, scheduler, kubelet, proxy
+  case apiserver, controllers, scheduler, kubelet, proxy, supervisor
 }
 
 /// A shipped program on one machine, which a supervisor starts again after a crash.
@@ -72,11 +72,12 @@ final class Cluster: @unchecked Sendable {
     for machine in controlPlane {
       add(.apiserver, on: machine) { [self] in
         var configuration: KubeAPIServer.Configuration = configuration
-        configuration.emulatedVersion = self.emulatedVersion
+        (configuration.emulatedVersion, configuration.machineName) = (self.emulatedVersion, machine.name)
         let server = try KubeAPIServer(configuration, store: StoreConnection(to: store, on: network), logger: story.log)
         network.listen(server.handle)
         await server.runWithoutPort()
       }
+      addSupervisor(on: machine)
       add(.controllers, on: machine) { [self] in
         var monitoring = NodeMonitoring()
         // A forced detach deliberately breaks the guarantee that a volume has one writer, so turn it off.
@@ -113,6 +114,11 @@ final class Cluster: @unchecked Sendable {
     nodes.append(node)
     add(.kubelet, on: node.machine) { try await node.runKubelet() }
     add(.proxy, on: node.machine) { try await node.runProxy() }
+    addSupervisor(on: node.machine)
+  }
+
+  private func addSupervisor(on machine: SimulatedMachine) {
+    add(.supervisor, on: machine) { [self] in try await SimulatedSupervisor(machine: machine, cluster: self).run() }
   }
 
   private func add(

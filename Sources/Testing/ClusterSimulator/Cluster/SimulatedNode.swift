@@ -35,6 +35,7 @@ final class SimulatedNode: RuleKeeper, @unchecked Sendable {
     settings = Agent.Settings(
       nodeName: name, directory: "/proc/self/cwd/\(name)", address: address, port: 10_250,
       tls: TLSSettings(certificateChain: "", privateKey: "", clientRoots: "", clientCertificates: .ignored))
+    settings.machineName = name
     settings.resolver = NodeResolver { _ in "" }
     settings.facts = MachineFacts(
       processors: 8, memoryBytes: Self.memoryBytes, availableMemoryBytes: Self.memoryBytes, storageBytes: 100 << 30,

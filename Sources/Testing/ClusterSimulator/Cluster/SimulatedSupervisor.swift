@@ -1,0 +1,56 @@
+import HTTP1Client
+import HealthEvidence
+import KubeAPI
+import NIOCore
+import SimulatedMachines
+
+/// What `martlet up` reports of a machine's processes, through the shipped ledger and the shipped API servers.
+struct SimulatedSupervisor {
+  let machine: SimulatedMachine
+  let cluster: Cluster
+
+  func run() async throws {
+    let isNode: Bool = cluster.nodes.contains { $0.machine === machine }
+    var ledger: CheckLedger = CheckLedger()
+    while true {
+      let attempts: [Attempt] = cluster.components.filter { $0.machine === machine }.map {
+        Attempt("the process \($0.program)", problem: $0.isDown ? "does not run" : nil)
+      }
+      ledger.take(attempts, at: world.uptime)
+      var record: MachineRecord = MachineRecord(name: machine.name)
+      (record.nodes, record.checks) = (isNode ? [machine.name] : [], ledger.checks)
+      for server in cluster.controlPlane {
+        let user: String = isNode ? "system:node:\(machine.name)" : "admin"
+        Task { [cluster, record] in
+          _ = await cluster.send("POST", MachineRecord.path, record.value, to: server, as: user, within: .seconds(3))
+        }
+      }
+      try await world.sleep(
+        for: ledger.isUnsettled ? MachineRecord.Limits.interval.eager : MachineRecord.Limits.interval.quiet)
+    }
+  }
+}
+
+extension Component {
+  /// Whether the process is dead or stopped. One that is merely starved pauses for less than a second.
+  var isDown: Bool { !process.isAlive || process.pausedUntil > world.uptime + .seconds(1) }
+}
+
+extension Cluster {
+  /// Asks one API server, and no other.
+  ///
+  /// - Returns: nil unless it has answered with success.
+  func send(
+    _ method: String, _ path: String, _ body: Value = .null, to server: SimulatedMachine, as user: String,
+    within timeout: Duration
+  ) async -> Value? {
+    let transport: SimulatedTransport = SimulatedTransport(.init(host: server.name, port: 6443, tls: nil), on: network)
+    defer { transport.cut() }
+    let request: OutgoingRequest = OutgoingRequest(
+      method: method, target: path, headers: [("Authorization", "Bearer " + user)], body: body.isNull ? [] : body.json)
+    guard let response = try? await transport.send(request, headTimeout: TimeAmount(timeout), isRepeatable: true),
+      response.status == 200
+    else { return nil }
+    return try? await Value(json: response.body.collect(limit: 1 << 20))
+  }
+}
