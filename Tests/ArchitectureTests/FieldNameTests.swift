@@ -18,7 +18,7 @@ import Testing
     "subresources.status", "properties.metadata", "webhook.clientConfig", "webhook.conversionReviewVersions",
     "spec.preserveUnknownFields", "conversion.webhook",
     // The verdict
-    "nodes.silent",
+    "nodes.silent", "nodes.total",
     // APIService, ServiceCIDR, IPAddress
     "spec.service", "spec.version", "spec.cidrs", "spec.parentRef",
     // AdmissionReview, ConversionReview

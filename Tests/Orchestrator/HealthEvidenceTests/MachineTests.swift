@@ -76,6 +76,19 @@ import Testing
     #expect(MachineRecord(["checks": []]) == nil)
   }
 
+  @Test func aRecordThatWasHeldUpOrMeantForAnEarlierServerIsRefused() async {
+    let tickets = RecordTickets(instance: 1)
+    let ticket = tickets.ticket(at: .seconds(100))
+    #expect([99, 100, 116, 117].map { tickets.isValid(ticket, at: .seconds($0)) } == [false, true, true, false])
+    #expect(!RecordTickets(instance: 2).isValid(ticket, at: .seconds(100)) && !tickets.isValid(nil, at: .zero))
+    var shown: [Value] = []
+    let answer = await RecordTickets.deliver(["name": "a"], ticket: "old") { body in
+      shown.append(body["ticket"])
+      return ["accepted": Value(body["ticket"] == "new"), "ticket": "new"]
+    }
+    #expect(shown == ["old", "new"] && answer?["accepted"] == true)
+  }
+
   @Test func anotherAgentsHeartbeatVoidsTheMark() {
     let time = "2027-01-01T00:00:00.120000Z"
     var lease: Value = [

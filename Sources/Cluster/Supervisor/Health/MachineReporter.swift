@@ -166,20 +166,12 @@ actor MachineReporter {
     if servers.isEmpty, let first = shape.state.workerOf.flatMap({ Kubeconfig.Server(url: $0) }) { servers = [first] }
     links = Dictionary(
       uniqueKeysWithValues: servers.map { ($0, links[$0] ?? ServerLink(to: $0, kubeconfig: shape.ownKubeconfig)) })
-    let body: [UInt8] = record.value.json
+    let body: Value = record.value
     var (problems, plans): ([Kubeconfig.Server: String], [(server: String, plan: MachinePlan)]) = ([:], [])
-    for (server, task) in links.mapValues({ link in Task { await link.send("POST", MachineRecord.path, body: body) } })
-    {
-      switch await task.value {
-      case .failure(let failure): problems[server] = failure.description
-      case .success(let (status, answer)):
-        let value: Value = (try? Value(json: answer)) ?? .null
-        if status == 200 { plans.append(("\(server)", MachinePlan(value))) }
-        // An earlier release takes no records.
-        if ![200, 404, 405].contains(status) {
-          problems[server] = "answers \(status): \(value["message"].string ?? "")"
-        }
-      }
+    for (server, task) in links.mapValues({ link in Task { await link.report(body) } }) {
+      let (plan, problem): (MachinePlan?, String?) = await task.value
+      problems[server] = problem
+      if let plan { plans.append(("\(server)", plan)) }
     }
     // The plan is always that of the same server, so that it rests.
     plan = plans.min { $0.server < $1.server }?.plan ?? plan

@@ -1,4 +1,5 @@
 import HTTP1Client
+import HealthEvidence
 import KubeAPI
 import KubeClient
 import NIOCore
@@ -15,6 +16,7 @@ final class ServerLink: Sendable {
   private let kubeconfig: String
   /// Nil after a failure, so that the next request reads the credentials again.
   private let connection: Mutex<(pool: HTTPConnectionPool, token: String?)?> = Mutex(nil)
+  private let ticket: Mutex<Value> = Mutex(.null)
 
   init(to server: Kubeconfig.Server, kubeconfig: String) { (self.server, self.kubeconfig) = (server, kubeconfig) }
 
@@ -39,6 +41,25 @@ final class ServerLink: Sendable {
       disconnect()
       return .failure(StartFailure("doesn't answer: " + ConnectionFailureText.plain("\(error)")))
     }
+  }
+
+  /// Sends the machine's record.
+  ///
+  /// - Returns: the server's plan, or the rest of a sentence about the server. Neither for an earlier release.
+  func report(_ record: Value) async -> (plan: MachinePlan?, problem: String?) {
+    var problem: String?
+    let answer: Value? = await RecordTickets.deliver(record, ticket: ticket.withLock { $0 }) { body in
+      switch await send("POST", MachineRecord.path, body: body.json) {
+      case .failure(let failure): problem = failure.description
+      case .success(let (status, bytes)):
+        let value: Value = (try? Value(json: bytes)) ?? .null
+        if status == 200 { return .some(value) }
+        if ![404, 405].contains(status) { problem = "answers \(status): \(value["message"].string ?? "")" }
+      }
+      return .none
+    }
+    if let answer { ticket.withLock { $0 = answer["ticket"] } }
+    return (answer.map(MachinePlan.init), problem)
   }
 
   private func disconnect() { connection.withLock { $0.take() }?.pool.cut() }

@@ -80,9 +80,12 @@ final class VerdictObserver: @unchecked Sendable {
       let unready: [String] = status["nodes"]["items"].elements.filter { $0["states"][0] == "NotReady" }.compactMap {
         $0["name"].string
       }
+      // A server whose cache has lagged since before a node came can only say that something is wrong.
+      let lacksNodes: Bool = (status["nodes"]["total"].int ?? 0) < cluster.state.all("Node").count
       for machine in failed(since: asked - Limits.alarm, seenFrom: server).sorted() {
         cluster.story.check(
-          status["verdict"] != "healthy" && (named.contains(machine) || unready.contains(machine)), .verdict, subject,
+          status["verdict"] != "healthy" && (lacksNodes || named.contains(machine) || unready.contains(machine)),
+          .verdict, subject,
           "doesn't name \(machine), which has failed for a minute: \(status["headlines"])")
       }
       guard awaitsRecovery else { continue }

@@ -5,9 +5,13 @@ import NIOCore
 import SimulatedMachines
 
 /// What `martlet up` reports of a machine's processes, through the shipped ledger and the shipped API servers.
-struct SimulatedSupervisor {
-  let machine: SimulatedMachine
-  let cluster: Cluster
+final class SimulatedSupervisor: @unchecked Sendable {
+  private let machine: SimulatedMachine
+  private let cluster: Cluster
+  /// By the server's name.
+  private var tickets: [String: Value] = [:]
+
+  init(machine: SimulatedMachine, cluster: Cluster) { (self.machine, self.cluster) = (machine, cluster) }
 
   func run() async throws {
     let isNode: Bool = cluster.nodes.contains { $0.machine === machine }
@@ -21,8 +25,11 @@ struct SimulatedSupervisor {
       (record.nodes, record.checks) = (isNode ? [machine.name] : [], ledger.checks)
       for server in cluster.controlPlane {
         let user: String = isNode ? "system:node:\(machine.name)" : "admin"
-        Task { [cluster, record] in
-          _ = await cluster.send("POST", MachineRecord.path, record.value, to: server, as: user, within: .seconds(3))
+        Task { [self, record] in
+          let answer: Value? = await RecordTickets.deliver(record.value, ticket: tickets[server.name] ?? .null) {
+            await cluster.send("POST", MachineRecord.path, $0, to: server, as: user, within: .seconds(3))
+          }
+          if let answer { tickets[server.name] = answer["ticket"] }
         }
       }
       try await world.sleep(

@@ -27,6 +27,7 @@ final class ClusterEvidence: Sendable {
   }
 
   let planner: MachinePlanner
+  let tickets: RecordTickets = RecordTickets(instance: .random(in: 0 ... .max, using: &HostRandom.source))
   /// The machine that supervises this server; nil if none reports for it.
   let ownMachine: String?
   private let cache: WatchCache

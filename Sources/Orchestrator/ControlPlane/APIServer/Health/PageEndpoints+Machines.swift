@@ -10,13 +10,13 @@ import RequestHandlers
 extension PageEndpoints {
   /// A node may report for its own machine, and an administrator for any.
   ///
-  /// - Returns: the machine's plan.
+  /// - Returns: the machine's plan, with the ticket for its next record.
   func receive(_ request: HTTPRequest, of user: UserInfo) async throws(StatusError) -> Value {
     guard request.method == "POST" else { throw .methodNotAllowed }
     guard request.body.count <= MachineRecord.Limits.bytes else {
       throw .tooLarge("limit is \(MachineRecord.Limits.bytes)")
     }
-    guard var record = (try? Value(json: request.body)).flatMap({ MachineRecord($0) }) else {
+    guard let body = try? Value(json: request.body), var record = MachineRecord(body) else {
       throw .badRequest("the body is not a machine's record")
     }
     try await reader.waitForCache(.zero)
@@ -26,10 +26,13 @@ extension PageEndpoints {
     } else if let why = await refusal(of: RequestInfo(path: MachineRecord.path, verb: "post"), by: user) {
       throw .forbidden(GroupResource(group: "", resource: ""), name: "", why: why)
     }
-    evidence.receive(record)
+    let isTimely: Bool = evidence.tickets.isValid(body["ticket"].string, at: evidence.uptime)
+    if isTimely { evidence.receive(record) }
     var plan: MachinePlan = await evidence.planner.plan(for: record.nodes)
     plan.servers = evidence.servers
-    return plan.value
+    var answer: Value = plan.value
+    (answer["accepted"], answer["ticket"]) = (Value(isTimely), Value(evidence.tickets.ticket(at: evidence.uptime)))
+    return answer
   }
 
   private func isRegistered(_ node: String) -> Bool {
