@@ -44,7 +44,7 @@ import Testing
     #expect(try open().recovered.raftStart.hardState == HardState(term: Term(1_003)))
   }
 
-  @Test func aNewMemberAndALoneOneSkipNoTerms() throws {
+  @Test func foundersAndLoneMembersSkipNoTerms() throws {
     #expect(try !plan(Self().open(), isOriginal: false).mayRepeatTerms)
     #expect(try !plan(openUsed(members: 1), isOriginal: false).mayRepeatTerms)
   }
