@@ -119,7 +119,10 @@ actor MachineReporter {
   private func tryDisk() async -> Attempt {
     let (directory, hasBackups): (String, Bool) = (shape.directory, !shape.isWorker)
     let found: (problem: String?, backups: Value)? = await disk.run(within: MachineCheck.timeout) {
-      (Self.diskProblem(in: directory), hasBackups ? BackupStatus.report(of: directory) : Value.null)
+      (
+        DiskProbe.problem(writingTo: directory + "/run") ?? DiskProbe.problem(reading: directory + "/run/nodes.json"),
+        hasBackups ? BackupStatus.report(of: directory) : Value.null
+      )
     }
     guard let found else { return Attempt("the disk of \(directory)", .failed("doesn't answer")) }
     backupProblems = (
@@ -127,20 +130,6 @@ actor MachineReporter {
       Verdict.problems(ofBackups: found.backups).map { .init(headline: $0.headline, cause: $0.cause) }
     )
     return Attempt("the disk of \(directory)", problem: found.problem)
-  }
-
-  /// Writes nothing, and blocks for as long as the disk does.
-  private static func diskProblem(in directory: String) -> String? {
-    func problem(_ verb: String) -> String { "can't be \(verb): \(errorText(errno)); look for disk errors in 'dmesg'" }
-    // The kernel asks for write access before it looks for the file, and waits while the file system is frozen.
-    if unlink(directory + "/run/no-such-file") != 0, [EROFS, EIO].contains(errno) { return problem("written") }
-    // Linux's O_DIRECT makes the read reach the device. A file system without it refuses the flag.
-    let file: Int32 = open(directory + "/run/nodes.json", O_RDWR | O_CLOEXEC | __O_DIRECT)
-    guard file >= 0 else { return [EROFS, EIO].contains(errno) ? problem("written") : nil }
-    defer { close(file) }
-    let block: UnsafeMutableRawPointer = .allocate(byteCount: 4_096, alignment: 4_096)
-    defer { block.deallocate() }
-    return read(file, block, 4_096) < 0 && errno == EIO ? problem("read") : nil
   }
 
   // MARK: Sending

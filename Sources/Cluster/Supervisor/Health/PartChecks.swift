@@ -1,6 +1,7 @@
 import ClusterPlan
 import HealthEvidence
 import KubeClient
+import Linux
 import Machines
 import Primitives
 
@@ -38,8 +39,23 @@ extension HistoryGate {
 /// The API server asks each member itself, and is not ready without its own.
 extension StoreMembers { var checks: [MachineCheck] { [] } }
 
-/// The API server watches the leaders' Leases, and the record has the state of the backups.
-extension ControlLoops { var checks: [MachineCheck] { [] } }
+extension ControlLoops {
+  /// The API server watches the leaders' Leases, and the record has the state of the backups. An archive whose disk
+  /// hangs reports no error, though, and is overdue only after minutes.
+  var checks: [MachineCheck] {
+    guard shape.options.snapshotFlags != nil else { return [] }
+    let (directory, disk): (String, BlockingWork) = (shape.directory, BlockingWork())
+    return [
+      MachineCheck { _ in
+        let problem: String?? = await disk.run(within: MachineCheck.timeout) {
+          let chosen: String? = NodeFiles.text("\(directory)/\(DataDirectory.snapshotFolderFile)")?.nilIfEmpty
+          return DiskProbe.problem(writingTo: chosen ?? directory + "/snapshots")
+        }
+        return [Attempt("the disk of the snapshot directory", problem: problem ?? "doesn't answer")]
+      }
+    ]
+  }
+}
 
 /// The nodes' checks run in these networks, and reach these sockets.
 extension NodeNetworks { var checks: [MachineCheck] { [] } }

@@ -6,7 +6,7 @@ final class ControlLoops: Part {
   /// How long the nodes wait for the leaders. A webhook may keep the Leases from being written until its own pod runs.
   private static let headStart: Duration = .seconds(15)
 
-  private let shape: ClusterShape
+  let shape: ClusterShape
   private let processes: ProcessTable
   private let access: APIAccess
   private var isLeading: Bool = false
