@@ -23,7 +23,6 @@ from frame import Violation
 from machines_host import DayHost, Standing
 
 OBJECTS = "/api/v1/namespaces/default/configmaps"
-PAUSE_SECONDS = 0.4
 # An untouched cluster may go this long without acknowledging a write, since the test machines share busy processors.
 SILENCE_SECONDS = 20
 
@@ -75,10 +74,11 @@ class Write:
 
 
 class Clients:
-    def __init__(self, virtual_ip: str, kubeconfig: Path, day_began: float) -> None:
+    def __init__(self, virtual_ip: str, kubeconfig: Path, day_began: float, pause_seconds: float) -> None:
         self.virtual_ip = virtual_ip
         self.production = Client(virtual_ip, kubeconfig)
         self._day_began = day_began
+        self._pause_seconds = pause_seconds
         self._lock = threading.Lock()
         self._numbers = itertools.count(1)
         self._required: set[Write] = set()
@@ -111,7 +111,7 @@ class Clients:
 
     def _repeat(self, step: Callable[[], None]) -> None:
         def run() -> None:
-            while not self._is_closed.wait(PAUSE_SECONDS):
+            while not self._is_closed.wait(self._pause_seconds):
                 try:
                     step()
                 except Violation as violation:

@@ -106,7 +106,7 @@ class DayHost(Host):
         self._mount()
 
     def _mount(self) -> None:
-        script = 'mkdir -p "$1"; mount --bind --make-private "$0" "$1"; mount --make-shared "$1"'
+        script = 'mkdir -p "$1"; mount --rbind --make-rprivate "$0" "$1"; mount --make-rshared "$1"'
         self.machine.run(["sh", "-ec", script, self.machine.disk, MOUNT])
 
     def wipe(self) -> None:

@@ -44,11 +44,21 @@ class Moment:
 class Operator(Day):
     site: Site | None = None
     clients: Clients | None = None
+    # The first server, the worker, and the other servers.
+    names = "a", "w", "b", "c"
+    client_pause = 0.4
 
     def live(self, actions: Actions) -> None:
         super().live(Actions({name: action for name, action in actions.items() if name not in self.options.without}))
 
     def begin(self) -> None:
+        self.found_cluster()
+        for host, is_retained in zip(self.random.sample(self.hosts, 4), [True, False] * 2, strict=True):
+            self.deploy(App(f"app{next(self.numbers)}", is_retained), host)
+        self.check()
+        self.save(self.hosts[0])
+
+    def found_cluster(self) -> None:
         self.site = Site()
         self.build = Build(self.options.binary)
         self.older_build = Build(self.options.older_binary or self.options.binary)
@@ -67,23 +77,19 @@ class Operator(Day):
         self._advised: list[DayHost] = []
         self._is_attending = False
 
-        first = self.install("a")
+        first = self.install(self.names[0])
         self.hosts.append(first)
         self.has_rejoin = "rejoin" in first.martlet("--help").output
         first.first_command = ["martlet", "up", f"--virtual-ip={self.virtual_ip}"]
         first.standing = Standing.MEMBER
         self.start(first, first.first_command)
         self.wait_for(first)
-        self.clients = Clients(self.virtual_ip, first.kubeconfig, self.began)
+        self.clients = Clients(self.virtual_ip, first.kubeconfig, self.began, self.client_pause)
         self.clients.add(first)
-        for name, role in ("w", Role.WORKER), ("b", Role.SERVER), ("c", Role.SERVER):
+        for name, role in zip(self.names[1:], [Role.WORKER, Role.SERVER, Role.SERVER], strict=True):
             self.hosts.append(self.install(name, role))
             self.join(self.hosts[-1])
         self.wait_for(*self.hosts)
-        for host, is_retained in zip(self.random.sample(self.hosts, 4), [True, False] * 2, strict=True):
-            self.deploy(App(f"app{next(self.numbers)}", is_retained), host)
-        self.check()
-        self.save(first)
 
     def end(self) -> None:
         self.recall()
@@ -96,7 +102,10 @@ class Operator(Day):
             self.site.close()
             logs.save(self.folder)
             for machine in self.site.machines:
-                shutil.rmtree(machine.disk)
+                self.discard(machine.disk)
+
+    def discard(self, host_disk: Path) -> None:
+        shutil.rmtree(host_disk)
 
     # What the operator knows
 

@@ -25,11 +25,13 @@ KINDS = {
     "Secret": ("api/v1", "secrets"),
     "Service": ("api/v1", "services"),
     "ServiceAccount": ("api/v1", "serviceaccounts"),
+    "DaemonSet": ("apis/apps/v1", "daemonsets"),
     "Deployment": ("apis/apps/v1", "deployments"),
     "StatefulSet": ("apis/apps/v1", "statefulsets"),
     "EndpointSlice": ("apis/discovery.k8s.io/v1", "endpointslices"),
     "StorageClass": ("apis/storage.k8s.io/v1", "storageclasses"),
     "Ingress": ("apis/networking.k8s.io/v1", "ingresses"),
+    "IngressClass": ("apis/networking.k8s.io/v1", "ingressclasses"),
     "NetworkPolicy": ("apis/networking.k8s.io/v1", "networkpolicies"),
     "PodDisruptionBudget": ("apis/policy/v1", "poddisruptionbudgets"),
 }

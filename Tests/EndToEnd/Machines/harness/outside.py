@@ -19,7 +19,7 @@ import tempfile
 import traceback
 from pathlib import Path
 
-from . import cgroups
+from . import cgroups, disks
 
 SCRATCH_VARIABLE = "MARTLET_MACHINES_SCRATCH"
 # One cgroup competes as one process does. This one holds several machines.
@@ -72,7 +72,11 @@ def _run_and_clean_up(caller_gone: int) -> int:
             env=environment,
         )
         select.select([caller_gone, os.pidfd_open(script.pid)], [], [])
+        # A process that waits for a stalled disk would outlive the script.
+        mounted = disks.open_all(Path(f"/proc/{script.pid}/root{directory}"))
         script.kill()
+        for folder in mounted:
+            disks.thaw(folder)
         status = script.wait()
         return status if status >= 0 else 128 - status
     finally:
