@@ -129,6 +129,15 @@ import Testing
     #expect(next.record.replacedBy == nil)
   }
 
+  @Test func aMachineThatHasJustLostItsQuorumReportsNoSplitBeforeItStandsDown() {
+    var plan = serving(until: 995)
+    for (time, standsDown) in [(1_005, false), (1_020, true)] as [(Int64, Bool)] {
+      plan.checked(hasQuorum: false, now: time)
+      plan.observed([answer("x", Self.restored)], peers: [], now: time)
+      #expect((plan.record.replacedBy != nil) == standsDown && !plan.record.claim.isSplit)
+    }
+  }
+
   @Test func onlyReplaceStopsAClusterThatKeptServing() {
     var plan = serving(until: 1_100)
     plan.observed([answer("x", Self.claim(.rehearsal, "x", since: 1_000, after: ["o"]))], peers: [], now: 1_100)

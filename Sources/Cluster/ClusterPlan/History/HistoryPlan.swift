@@ -101,7 +101,10 @@ public struct HistoryPlan: Sendable {
     }
     if !record.claim.isRehearsal {
       for answer in others { judge(answer, witnesses: own, now: now) }
-      noteSplit(with: others.filter(\.isInUse), own: own, now: now)
+      // A machine without a quorum that waits to stand down is no side of a split.
+      let serves: Bool = hasQuorum || own.contains(where: \.hasQuorum)
+      let rivals: [ServerAnswer] = others.filter { $0.isInUse && (serves || !($0.claim.map(mayReplace) ?? false)) }
+      noteSplit(with: rivals, own: own, now: now)
     }
     return others.map(\.url)
   }
@@ -114,9 +117,12 @@ public struct HistoryPlan: Sendable {
     (record.claim.ancestors, record.claim.since) = (claim.ancestors, claim.since)
   }
 
+  private func mayReplace(_ other: HistoryClaim) -> Bool {
+    other.replaces(record.claim) && !record.claim.hasOutlasted(other)
+  }
+
   private mutating func judge(_ answer: ServerAnswer, witnesses: [ServerAnswer], now: Int64) {
-    guard let other = answer.claim, let id = other.id, other.replaces(record.claim), !record.claim.hasOutlasted(other)
-    else { return }
+    guard let other = answer.claim, let id = other.id, mayReplace(other) else { return }
     if other.since <= record.reinstated ?? 0 { return record.claim.outlasted.merge([id]) }
     if other.kind != .forced {
       let all: [ServerAnswer] = witnesses + [ServerAnswer(url: "", claim: record.claim, hasQuorum: hasQuorum)]
