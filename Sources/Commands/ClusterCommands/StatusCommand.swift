@@ -31,14 +31,14 @@ struct StatusCommand: AsyncParsableCommand {
 
   @OptionGroup var cluster: KubeconfigFlags
 
+  /// How long the kubeconfig's server has before this machine's own is asked too.
+  private static let headStart: Duration = .seconds(2)
+
   func run() async throws {
     let found: Kubeconfig = try cluster.find()
     async let claim: HistoryClaim? = Self.claim(of: found)
     var status: Value
-    do {
-      let client: APIClient = try APIClient(found, userAgent: "martlet-status")
-      status = try await client.get(URLPath("ui", "data", "status").target([("namespace", namespace ?? "")]))
-    } catch {
+    do { status = try await ask(found, orElse: ownServer(beside: found)) } catch {
       var headlines: [String] = [Self.reason(for: error)]
       if let own = try? cluster.findAdministrator() { headlines += await Self.headlines(ofStoreIn: own.directory) }
       status = ["verdict": "unknown", "headlines": Value(headlines)]
@@ -50,6 +50,40 @@ struct StatusCommand: AsyncParsableCommand {
       for line in Self.lines(of: status, now: .wallClock()) { print(LogLines.escaped(line)) }
     }
     guard status["verdict"] == "healthy" || status["verdict"] == "starting" else { throw ExitCode.failure }
+  }
+
+  /// This machine's API server, if the kubeconfig is this machine's. That may name a virtual IP, whose fault is to be
+  /// reported.
+  private func ownServer(beside found: Kubeconfig) -> Kubeconfig? {
+    guard cluster.kubeconfig == nil, let path = try? cluster.findAdministrator().kubeconfig,
+      var own = try? Kubeconfig(path: path), own.servers == found.servers, own.certificatePEM == found.certificatePEM
+    else { return nil }
+    own.servers = own.servers.map { Kubeconfig.Server(host: "127.0.0.1", port: $0.port) }
+    return own.servers == found.servers ? nil : own
+  }
+
+  /// Returns the first verdict that arrives, or throws the error of the first server.
+  private func ask(_ first: Kubeconfig, orElse second: Kubeconfig?) async throws -> Value {
+    let target: String = try URLPath("ui", "data", "status").target([("namespace", namespace ?? "")])
+    return try await withThrowingTaskGroup(of: Value?.self) { group in
+      defer { group.cancelAll() }
+      group.addTask { try await APIClient(first, userAgent: "martlet-status").get(target) }
+      if let second {
+        group.addTask {
+          try? await Task.sleep(for: Self.headStart)
+          return try? await APIClient(second, userAgent: "martlet-status").get(target)
+        }
+      }
+      var failure: any Error = CancellationError()
+      while let result = await group.nextResult() {
+        switch result {
+        case .success(let verdict): if let verdict { return verdict }
+        case .failure(let error as StatusError) where error.code < 500: throw error
+        case .failure(let error): failure = error
+        }
+      }
+      throw failure
+    }
   }
 
   private static func claim(of kubeconfig: Kubeconfig) async -> HistoryClaim? {

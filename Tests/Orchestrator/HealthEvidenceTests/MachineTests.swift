@@ -47,6 +47,19 @@ import Testing
     #expect(verdict(at: 1)["headlines"] == ["1 machine is failing"] && blamed(verdict(at: 1)) == ["c"])
   }
 
+  @Test mutating func aPortIsUnreachedOnlyWhileNoMachineReachesIt() throws {
+    func tries(_ states: [Int: MachineRecord.Check.State]) -> (inout MachineRecord) -> Void {
+      { $0.checks = states.map { .init(name: "port \($0)", state: $1, peer: "c", port: $0) } }
+    }
+    try send("a", at: 0, tries([80: .failing, 443: .failing, 6443: .failing]))
+    try send("b", at: 10, tries([80: .passing, 443: .skipped, 6443: .failing, 8080: .pending]))
+    #expect([11, 40, 50].map { board.unreachedPorts(of: "c", at: .seconds($0)) } == [[443, 6443], [6443], []])
+    #expect(board.unreachedPorts(of: "a", at: .seconds(11)).isEmpty)
+    var plan = MachinePlan()
+    plan.unreachedPorts = [443]
+    #expect(MachinePlan(plan.value) == plan)
+  }
+
   @Test mutating func aPendingCheckIsNoHealthAndASkippedOneIsListed() throws {
     try send("a", at: 0) { $0.checks = [.init(name: "DNS", state: .pending)] }
     #expect(verdict(at: 0)["verdict"] == "starting")

@@ -164,9 +164,12 @@ actor MachineReporter {
     }
     // The plan is always that of the same server, so that it rests.
     plan = plans.min { $0.server < $1.server }?.plan ?? plan
+    // The machine's own server gets no record from those that can't reach it.
+    plan?.unreachedPorts = Set(plans.flatMap(\.plan.unreachedPorts))
     deliveries = others.map { other in
       let server: Kubeconfig.Server = Kubeconfig.Server(host: other.host, port: other.port)
-      return Attempt("the API server \(server)", problem: problems[server], peer: other.machine ?? other.host)
+      return Attempt(
+        "the API server \(server)", problem: problems[server], peer: other.machine ?? other.host, port: other.port)
     }
     return problems.count < servers.count && deliveries.allSatisfy { $0.outcome == .passed }
   }

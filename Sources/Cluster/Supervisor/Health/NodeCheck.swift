@@ -116,7 +116,7 @@ struct NodeCheck: Sendable {
         // A LoadBalancer's refusal comes from its pod, or says that it has none.
         let passes: Bool = probe.contact == .answered || probe.contact == .refused && !peer.ports.contains(port)
         var attempt: Attempt = Attempt(
-          "port \(port) of \(peer.name)", problem: passes ? nil : "\(probe.contact)", peer: peer.name)
+          "port \(port) of \(peer.name)", problem: passes ? nil : "\(probe.contact)", peer: peer.name, port: port)
         attempt.mayBeForbidden = true
         return attempt
       }

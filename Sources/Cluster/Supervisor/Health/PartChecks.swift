@@ -10,10 +10,12 @@ extension APIServers {
     shape.apiPorts.map { port in
       let link: ServerLink = ServerLink(
         to: Kubeconfig.Server(host: "127.0.0.1", port: port), kubeconfig: shape.kubeconfig)
-      return MachineCheck { _ in
+      return MachineCheck { plan in
         let name: String = "the API server at port \(port)"
         switch await link.send("GET", "/readyz") {
         case .failure(let failure): return [Attempt(name, .failed(failure.description))]
+        case .success((200, _)) where plan?.unreachedPorts.contains(port) == true:
+          return [Attempt(name, .failed("is reached by no other machine: check this machine's firewall"))]
         case .success(let (status, body)):
           let failed: [Substring] = String(decoding: body, as: UTF8.self).split(separator: "\n").filter {
             $0.hasPrefix("[-]")

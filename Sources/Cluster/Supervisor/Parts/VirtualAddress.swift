@@ -11,6 +11,7 @@ import Linux
 import Logging
 import Machines
 import Primitives
+import Synchronization
 
 /// The machine's keepalived, which holds the cluster's virtual IP on one control-plane machine. See `VirtualIPPlan`.
 ///
@@ -26,6 +27,12 @@ final class VirtualAddress: Part {
     ["/usr/sbin", "/usr/local/sbin", "/usr/bin", "/sbin"].map { "\($0)/\(name)" }.first(where: Disk.exists)
   }
 
+  /// What the other machines have last reported about this one.
+  private final class OutsideView: Sendable {
+    let unreachedPorts: Mutex<Set<Int>> = Mutex([])
+  }
+
+  private let outside: OutsideView = OutsideView()
   private let shape: ClusterShape
   private let processes: ProcessTable
   private let access: APIAccess
@@ -104,11 +111,15 @@ final class VirtualAddress: Part {
         "-c", KeepalivedFiles.script, "sh", files.directory, program, "--dont-fork", "--log-console", "--no-syslog",
         "--vrrp", "--use-file", files["conf"], "--pid", files["main"], "--vrrp_pid", files["vrrp"],
       ])
-    keeper = Task { try await VirtualAddress.keepPriority(of: shape, in: files, copy: copy) }
+    keeper = Task { [outside] in
+      try await VirtualAddress.keepPriority(of: shape, in: files, copy: copy, outside: outside)
+    }
   }
 
   /// Renews the proof after each step, since a round may take longer than a proof lasts.
-  private static func keepPriority(of shape: ClusterShape, in files: KeepalivedFiles, copy: String) async throws {
+  private static func keepPriority(
+    of shape: ClusterShape, in files: KeepalivedFiles, copy: String, outside: OutsideView
+  ) async throws {
     var (plan, written, client): (VirtualIPPlan, Int, APIClient?) = (VirtualIPPlan(), 0, nil)
     let ingress: String? = shape.nodes.first.flatMap { $0.slot == nil ? PartName.of("ingress", node: $0.name) : nil }
     var ports: [Int: IngressPorts.State] = [:]
@@ -134,7 +145,11 @@ final class VirtualAddress: Part {
         // A port that refuses has been closed with the last Ingress, which the Node doesn't say yet.
         hasIngress = try await Disk.onThread { Probe.run([probe], within: check.timeout)[0].contact } != .silent
       }
-      let priority: Int = plan.checked(hasIngress: hasIngress, hasAPI: hasAPI)
+      // A firewall may let the machine itself in, and nobody else.
+      let unreached: Set<Int> = outside.unreachedPorts.withLock { $0 }
+      let priority: Int = plan.checked(
+        hasIngress: hasIngress && unreached.isDisjoint(with: ports.keys),
+        hasAPI: hasAPI && !unreached.contains(shape.apiPorts[0]))
       try Task.checkCancellation()
       files.renewProof()
       files.set(priority: priority)
@@ -152,7 +167,8 @@ final class VirtualAddress: Part {
       to: Kubeconfig.Server(host: "\(address)", port: shape.apiPorts[0]), kubeconfig: shape.kubeconfig)
     let (files, log): (KeepalivedFiles, String) = (files, shape.logPath(Self.name))
     return [
-      MachineCheck { _ in
+      MachineCheck { [outside] plan in
+        outside.unreachedPorts.withLock { $0 = plan?.unreachedPorts ?? [] }
         var problem: String?
         if case .failure(let failure) = await link.send("GET", "/livez") {
           problem = "\(failure.description); see \(log)"

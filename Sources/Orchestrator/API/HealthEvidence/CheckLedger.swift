@@ -12,18 +12,20 @@ public struct Attempt: Sendable {
   public var outcome: Outcome
   /// The other machine that is to blame for a failure.
   public var peer: String?
+  /// The port of `peer` that is tried.
+  public var port: Int?
   /// Whether a firewall may forbid this on purpose. A failure then counts only after an attempt has passed.
   public var mayBeForbidden: Bool = false
   /// Set if the attempt is about a pod, and not about the machine.
   public var endpoint: MachinePlan.Endpoint?
 
-  public init(_ name: String, _ outcome: Outcome, peer: String? = nil) {
-    (self.name, self.outcome, self.peer) = (name, outcome, peer)
+  public init(_ name: String, _ outcome: Outcome, peer: String? = nil, port: Int? = nil) {
+    (self.name, self.outcome, self.peer, self.port) = (name, outcome, peer, port)
   }
 
   /// - Parameter problem: nil for an attempt that has passed.
-  public init(_ name: String, problem: String?, peer: String? = nil) {
-    self.init(name, problem.map(Outcome.failed) ?? .passed, peer: peer)
+  public init(_ name: String, problem: String?, peer: String? = nil, port: Int? = nil) {
+    self.init(name, problem.map(Outcome.failed) ?? .passed, peer: peer, port: port)
   }
 }
 
@@ -65,7 +67,8 @@ public struct CheckLedger: Sendable {
     (entries, checks, closedEndpoints, isUnsettled) = ([:], [], [], false)
     for attempt in attempts {
       var entry: Entry = former[attempt.name] ?? Entry()
-      var check: MachineRecord.Check = MachineRecord.Check(name: attempt.name, state: .passing, peer: attempt.peer)
+      var check: MachineRecord.Check = MachineRecord.Check(
+        name: attempt.name, state: .passing, peer: attempt.peer, port: attempt.port)
       switch attempt.outcome {
       case .passed:
         entry = Entry(hasPassed: true)

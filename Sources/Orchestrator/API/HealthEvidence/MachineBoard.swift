@@ -51,6 +51,18 @@ public struct MachineBoard: Sendable {
     return closed
   }
 
+  /// The ports of a machine at which other machines fail, and none succeeds. One that fails alone may be the sick one.
+  public func unreachedPorts(of machine: String, at now: Duration) -> Set<Int> {
+    var (failed, reached): (Set<Int>, Set<Int>) = ([], [])
+    for entry in entries.values where Self.isFresh(entry, at: now) {
+      for check in entry.record.checks {
+        guard let port = check.port, check.peer == machine else { continue }
+        if check.state == .failing { failed.insert(port) } else if check.state == .passing { reached.insert(port) }
+      }
+    }
+    return failed.subtracting(reached)
+  }
+
   /// - Parameter owing: the machines whose silence makes the verdict unknown.
   public func judge(owing: Set<String>, at now: Duration, into verdict: inout Verdict) {
     let (fresh, silent): ([Entry], [String]) = (fresh(at: now), silent(among: owing, at: now))

@@ -60,6 +60,8 @@ public struct MachinePlan: Sendable, Equatable {
   public var nodes: [Node] = []
   /// The TCP ports of the LoadBalancers that every node serves to everybody.
   public var balancerPorts: [Int] = []
+  /// The ports of a control-plane machine that other machines try, and none reaches. Its own checks can't see that.
+  public var unreachedPorts: Set<Int> = []
 
   public init() {}
 
@@ -68,6 +70,7 @@ public struct MachinePlan: Sendable, Equatable {
       Server(host: $0["host"].string ?? "", port: $0["port"].int ?? 0, machine: $0["machine"].string)
     }
     balancerPorts = value["balancerPorts"].elements.compactMap(\.int)
+    unreachedPorts = Set(value["unreachedPorts"].elements.compactMap(\.int))
     nodes = value["nodes"].elements.map { item in
       var node: Node = Node(name: item["name"].string ?? "")
       (node.nameServer, node.ingressPorts) = (
@@ -108,6 +111,7 @@ public struct MachinePlan: Sendable, Equatable {
     }
     return [
       "servers": .array(places), "nodes": .array(items), "balancerPorts": .array(balancerPorts.map { Value($0) }),
+      "unreachedPorts": .array(unreachedPorts.sorted().map { Value($0) }),
     ]
   }
 }

@@ -60,9 +60,11 @@ public struct MachineRecord: Sendable, Equatable {
     public var detail: String?
     /// The other machine that is to blame if the check fails.
     public var peer: String?
+    /// The port of `peer` that the check tries.
+    public var port: Int?
 
-    public init(name: String, state: State, detail: String? = nil, peer: String? = nil) {
-      (self.name, self.state, self.detail, self.peer) = (name, state, detail, peer)
+    public init(name: String, state: State, detail: String? = nil, peer: String? = nil, port: Int? = nil) {
+      (self.name, self.state, self.detail, self.peer, self.port) = (name, state, detail, peer, port)
     }
   }
 
@@ -102,7 +104,7 @@ public struct MachineRecord: Sendable, Equatable {
     checks = list("checks").map {
       Check(
         name: text($0["name"]) ?? "", state: Check.State(rawValue: $0["state"].string ?? "") ?? .failing,
-        detail: text($0["detail"]), peer: text($0["peer"]))
+        detail: text($0["detail"]), peer: text($0["peer"]), port: $0["port"].int)
     }
     backupProblems = list("backupProblems").map {
       BackupProblem(headline: text($0["headline"]) ?? "", cause: text($0["cause"]) ?? "")
@@ -115,7 +117,10 @@ public struct MachineRecord: Sendable, Equatable {
     func text(_ text: String?) -> Value { Value(text?.keepingEnds(within: Limits.textBytes)) }
     let sorted: [Check] = checks.filter { $0.state != .passing } + checks.filter { $0.state == .passing }
     let tried: [Value] = sorted.prefix(Limits.entries).map {
-      ["name": Value($0.name), "state": Value($0.state.rawValue), "detail": text($0.detail), "peer": Value($0.peer)]
+      [
+        "name": Value($0.name), "state": Value($0.state.rawValue), "detail": text($0.detail), "peer": Value($0.peer),
+        "port": $0.port.map { Value($0) } ?? .null,
+      ]
     }
     return [
       "name": Value(name), "nodes": Value(nodes), "parts": parts, "checks": .array(tried),

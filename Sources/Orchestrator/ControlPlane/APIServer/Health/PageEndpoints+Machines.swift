@@ -30,6 +30,9 @@ extension PageEndpoints {
     if isTimely { evidence.receive(record) }
     var plan: MachinePlan = await evidence.planner.plan(for: record.nodes)
     plan.servers = evidence.servers
+    if plan.servers.contains(where: { $0.machine == record.name }) {
+      plan.unreachedPorts = evidence.board.unreachedPorts(of: record.name, at: evidence.uptime)
+    }
     var answer: Value = plan.value
     (answer["accepted"], answer["ticket"]) = (Value(isTimely), Value(evidence.tickets.ticket(at: evidence.uptime)))
     return answer
