@@ -131,9 +131,11 @@ def drop_port(day: VerdictDay) -> None:
     # No socket listens for a LoadBalancer, for VRRP, or for the Service of the pods' name server.
     port = day.pick(sorted({*ports(host), f"tcp {shop.BALANCER}", "udp 53", "vrrp"}), "dropped")
     match = "ip protocol 112" if port == "vrrp" else port.replace(" ", " dport ")
-    if day.pick(["other machines", "everywhere"], "dropped from") == "other machines":
-        match = f"iifname {host.machine.INTERFACE} {match}"
-    chain = f"chain dropped {{ type filter hook prerouting priority -350; {match} drop; }}"
+    outside = f"iifname {host.machine.INTERFACE}"
+    scopes = {"everything": "", "other machines": outside, "their new connections": f"{outside} ct state new"}
+    scope = scopes[day.pick(list(scopes), "dropped for")]
+    # The priority lies between connection tracking and address translation.
+    chain = f"chain dropped {{ type filter hook prerouting priority -150; {scope} {match} drop; }}"
     host.machine.run(["nft", f"table inet dropped {{ {chain}; }}"])
     suffer_on(day, host, undone_by(lambda: host.machine.run(["nft", "delete table inet dropped"])))
 

@@ -27,7 +27,7 @@ from verdicts_observer import Observer, Use
 FAILURE_SECONDS = 60
 RECOVERY_SECONDS = 360
 # A fault lasts at least the first time. While a use is failing, it lasts until that is judged, or for the second.
-HOLD_SECONDS = 55, 180
+HOLD_SECONDS = 45, 180
 BACKUPS = "backups"
 # As in the service's unit.
 RESTART_SECONDS = 2

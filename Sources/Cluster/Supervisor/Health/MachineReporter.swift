@@ -17,6 +17,8 @@ actor MachineReporter {
   private enum Limits {
     /// The supervisor's loop comes round every 2 s, but waits for a store without a quorum.
     static let loopSilence: Duration = .seconds(45)
+    /// Every second record takes a new connection, since a handshake costs a server several times as much as a record.
+    static let connectionLifetime: Duration = .seconds(15)
   }
 
   /// What the supervisor's loop knows.
@@ -153,8 +155,10 @@ actor MachineReporter {
     var servers: Set<Kubeconfig.Server> = Set(shape.apiPorts.map { Kubeconfig.Server(host: "127.0.0.1", port: $0) })
     servers.formUnion(facts.latest.knownServers + others.map { Kubeconfig.Server(host: $0.host, port: $0.port) })
     if servers.isEmpty, let first = shape.state.workerOf.flatMap({ Kubeconfig.Server(url: $0) }) { servers = [first] }
-    links = Dictionary(
-      uniqueKeysWithValues: servers.map { ($0, links[$0] ?? ServerLink(to: $0, kubeconfig: shape.ownKubeconfig)) })
+    func link(to server: Kubeconfig.Server) -> ServerLink {
+      links[server] ?? ServerLink(to: server, kubeconfig: shape.ownKubeconfig, lifetime: Limits.connectionLifetime)
+    }
+    links = Dictionary(uniqueKeysWithValues: servers.map { ($0, link(to: $0)) })
     let body: Value = record.value
     var (problems, plans): ([Kubeconfig.Server: String], [(server: String, plan: MachinePlan)]) = ([:], [])
     for (server, task) in links.mapValues({ link in Task { await link.report(body) } }) {

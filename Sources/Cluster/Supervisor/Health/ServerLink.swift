@@ -9,16 +9,24 @@ import Synchronization
 import TLSTrust
 
 /// A connection to one API server, with the machine's credentials. Unlike a client, it never turns to another server.
+///
+/// An old connection proves little: a firewall that tracks connections lets it pass, and nobody looks at its
+/// certificates again. So the link connects again when its connection has reached a given age.
 final class ServerLink: Sendable {
   private static let mostBytes: Int = 8 << 20
 
   let server: Kubeconfig.Server
   private let kubeconfig: String
+  private let lifetime: Duration
+  private let connectedAt: Mutex<ContinuousClock.Instant> = Mutex(.now)
   /// Nil after a failure, so that the next request reads the credentials again.
   private let connection: Mutex<(pool: HTTPConnectionPool, token: String?)?> = Mutex(nil)
   private let ticket: Mutex<Value> = Mutex(.null)
 
-  init(to server: Kubeconfig.Server, kubeconfig: String) { (self.server, self.kubeconfig) = (server, kubeconfig) }
+  /// - Parameter lifetime: by default, each round of checks gets a new connection.
+  init(to server: Kubeconfig.Server, kubeconfig: String, lifetime: Duration = .seconds(5)) {
+    (self.server, self.kubeconfig, self.lifetime) = (server, kubeconfig, lifetime)
+  }
 
   deinit { connection.withLock { $0?.pool.cut() } }
 
@@ -26,6 +34,7 @@ final class ServerLink: Sendable {
   func send(_ method: String, _ path: String, body: [UInt8] = []) async -> Result<
     (status: Int, body: [UInt8]), StartFailure
   > {
+    if connectedAt.withLock({ .now - $0 }) >= lifetime { disconnect() }
     do {
       let (pool, token): (HTTPConnectionPool, String?) = try connection.withLock { $0 } ?? connect()
       let headers: [(name: String, value: String)] =
@@ -75,6 +84,7 @@ final class ServerLink: Sendable {
     )
     let made: (pool: HTTPConnectionPool, token: String?) = (try HTTPConnectionPool(settings: settings), keys.token)
     connection.withLock { $0 = made }
+    connectedAt.withLock { $0 = .now }
     return made
   }
 }
