@@ -295,6 +295,8 @@ extension ServerLoop: GRPCServerDelegate {
         refuseAsLearner(call, clientVersion: version)
         return false
       }
+      // A liveness probe would end the member in the middle of a load or a repair. etcd answers it too.
+      if call.method.service == .health, message.count <= settings.maxRequestBytes { return true }
       if restrictions.contains(.loadingSnapshot), call.method != .status {
         responder.fail(call, GRPCStatus(.valueUnavailable))
         return false
@@ -322,7 +324,9 @@ extension ServerLoop: GRPCServerDelegate {
     responder.metrics.clientRequests.streams[version] &+= 1
     if isStopping { return responder.fail(call, EtcdError.stopped) }
     if front.restrictions.contains(.learner) { return refuseAsLearner(call, clientVersion: version) }
-    if front.restrictions.contains(.disputed) { return responder.fail(call, RestrictionCheck.disputed) }
+    if front.restrictions.contains(.disputed), call.method.service != .health {
+      return responder.fail(call, RestrictionCheck.disputed)
+    }
     if let value = headers.first(.hasleader), value.elementsEqual("true".utf8) {
       if isLeaderless { return responder.fail(call, EtcdError.noLeader) }
       requireLeaderStreams.insert(call)

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import Replica
+import TLSTrust
 
 /// The connection to one other member: dialled, redialled, and written to.
 ///
@@ -232,13 +233,16 @@ final class PeerLink: @unchecked Sendable {
     case .closed where isRedialling:
       isRedialling = false
       connect()
-    case .closed:
+    case .closed(let alert):
       let wasOpen = if case .open = state { true } else { false }
       if case .connecting = state {
         handshakeTimeout = min(handshakeTimeout * 2, Limits.longestHandshake)
         diagnose()
       }
-      failed("connection closed")
+      // A peer checks a certificate's names after the handshake, and then sends no alert.
+      let hint: String =
+        wasOpen || !address.isSecured ? "" : "; if the peer refuses this member's certificate, its log says why"
+      failed((alert ?? "connection closed") + hint)
       if wasOpen { receiver?.connectionLost(to: id) }
     }
   }
@@ -336,7 +340,8 @@ final class PeerDialler: ChannelInboundHandler {
   typealias InboundIn = ByteBuffer
   enum Event {
     case answered(PeerAnswer)
-    case closed
+    /// `alert` is the error of TLS that has ended the connection, if any.
+    case closed(alert: String?)
   }
 
   private let hello: PeerHello
@@ -344,6 +349,7 @@ final class PeerDialler: ChannelInboundHandler {
   private let report: (Event) -> Void
   private var received = ByteBuffer()
   private var answered = false
+  private var alert: String?
   private var timeout: Scheduled<Void>?
 
   init(hello: PeerHello, within handshakeTimeout: TimeAmount = Limits.connectTimeout, report: @escaping (Event) -> Void)
@@ -386,10 +392,11 @@ final class PeerDialler: ChannelInboundHandler {
 
   func channelInactive(context: ChannelHandlerContext) {
     timeout?.cancel()
-    report(.closed)
+    report(.closed(alert: alert))
   }
 
   func errorCaught(context: ChannelHandlerContext, error: any Error) {
+    if case let text = ConnectionFailureText.describe(error), text.hasPrefix("TLS") { alert = alert ?? text }
     context.close(promise: nil)
   }
 }

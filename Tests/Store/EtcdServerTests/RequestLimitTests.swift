@@ -15,7 +15,7 @@ import Testing
     _ client: WireClient, _ path: String, _ request: some Message & Sendable, metadata: [HeaderField] = []
   ) async -> GRPCStatus {
     do {
-      let call = try await client.open("/etcdserverpb." + path, metadata: metadata)
+      let call = try await client.open(path.hasPrefix("/") ? path : "/etcdserverpb." + path, metadata: metadata)
       try await call.send(request)
       try await call.endSending()
       for try await _ in call.messages {}
@@ -49,6 +49,15 @@ import Testing
       #expect(await status(client, "Watch/Watch", Etcdserverpb_WatchRequest(), metadata: metadata) == refusal)
       let read = AuthTests.range("k", serializable: true)
       #expect(await status(client, "KV/Range", read, metadata: metadata) == .ok)
+    }
+  }
+
+  @Test("A member that serves no keys passes its liveness probe", arguments: [Restrictions.loadingSnapshot, .disputed])
+  func health(restriction: Restrictions) async throws {
+    try await World.with { world, client in
+      world.front.restrict(restriction)
+      #expect(await status(client, "KV/Put", put()) != .ok)
+      #expect(await status(client, "/grpc.health.v1.Health/Check", Grpc_Health_V1_HealthCheckRequest()) == .ok)
     }
   }
 

@@ -3,6 +3,7 @@ import Logging
 import NIOCore
 import NIOEmbedded
 import NIOPosix
+import NIOSSL
 import Primitives
 import Raft
 import Replica
@@ -271,6 +272,17 @@ import Testing
     #expect(!isClosed)
     channel.embeddedEventLoop.advanceTime(by: .seconds(1))
     #expect(isClosed)
+  }
+
+  @Test func theAlertOfAPeerThatRefusesTheCertificateIsReported() throws {
+    var reported: String?
+    let hello = PeerHello(cluster: 7, from: NodeID(1), to: NodeID(2))
+    let dialler = PeerDialler(hello: hello) { if case .closed(let alert) = $0 { reported = alert } }
+    let channel = EmbeddedChannel(handler: dialler)
+    try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+    channel.pipeline.fireErrorCaught(BoringSSLError.sslError([]))
+    channel.embeddedEventLoop.run()
+    #expect(reported?.hasPrefix("TLS") == true)
   }
 
   @Test func whoeverSaysNothingIsNotKept() throws {

@@ -180,11 +180,14 @@ extension SnapshotTool {
 
     private func restore(_ file: String, named name: String, at place: FoundingMember.Place, bump: Int64) throws {
       do {
+        // Scripts look for etcdutl's words in the standard error.
+        printError("restoring snapshot \(name) into \(place.directory)")
         let revision: Revision = try SnapshotRestore.restore(
           file, into: place.directory, logDirectory: place.logDirectory, identity: place.identity,
           founders: place.founders, bump: bump, fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget
         )
         try place.settle()
+        printError("restored snapshot \(name)")
         print("restored \(place.directory) at revision \(revision)")
       } catch {
         throw StartFailure("cannot restore \(name)", cause: error)

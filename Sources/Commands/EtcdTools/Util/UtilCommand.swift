@@ -32,7 +32,7 @@ public struct UtilCommand: ParsableCommand {
       do { _ = try LinuxFileSystem().list(dataDir + "/snap") } catch {
         throw StartFailure("\(dataDir) is not a data directory of Martlet", cause: error)
       }
-      CtlOutput.complain("\(dataDir): Martlet's data needs no defragmentation")
+      CtlOutput.complain("finished defragmenting directory \(dataDir): Martlet's data needs no defragmentation")
     }
   }
 

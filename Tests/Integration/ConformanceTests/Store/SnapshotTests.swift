@@ -126,6 +126,7 @@ extension StoreConformance {
           "--bump-revision=0", "--mark-compacted=false", "--wal-dir=",
         ])
         #expect(outcome.status == 0 && outcome.output == "restored \(data) at revision 2\n", "\(outcome.errors)")
+        #expect(outcome.errors.contains("restoring snapshot") && outcome.errors.contains("restored snapshot"))
       }
       // Then the member's unit starts as it always has, with flags that the restore hasn't heard of.
       let (client, peer) = (try Loopback.freePort(), "http://127.0.0.1:\(try Loopback.freePort())")
