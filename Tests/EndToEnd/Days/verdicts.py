@@ -12,7 +12,6 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "Machines"))
 import harness
@@ -76,16 +75,19 @@ def undone_by(undo: Callable[[], object]) -> Iterator[None]:
         undo()
 
 
-def suffer_on(day: VerdictDay, host: DayHost, fault: contextlib.AbstractContextManager[object], **more: Any) -> None:
-    day.suffer(fault, str(host), names_machine(host), **more)
+def suffer_on(day: VerdictDay, host: DayHost, fault: contextlib.AbstractContextManager[object]) -> None:
+    day.suffer(fault, str(host), names_machine(host))
 
 
 @FAULTS.add(weight=1.5)
 def kill_in_a_loop(day: VerdictDay) -> None:
     host = pick_host(day)
     program = day.pick(sorted(programs(host)), "killed")
-    suffer_on(
-        day, host, contextlib.nullcontext(),
+    # A shim belongs to a pod, which ends with it.
+    pods = day.api.items("Pod") if program == "martlet shim" else []
+    own_pods = [pod["metadata"]["name"] for pod in pods if pod["spec"].get("nodeName") == host.name]
+    day.suffer(
+        contextlib.nullcontext(), str(host), names_machine(host, or_pods=own_pods),
         meanwhile=lambda: send(host, signal.SIGKILL, programs(host).get(program, set())),
     )
 

@@ -8,7 +8,7 @@ import struct
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -219,14 +219,21 @@ class VerdictDay(Operator):
         return "".join(f"\n  {use.name} has failed for {use.failed_for():.0f} s: {use.error}" for use in uses)
 
 
-def names_machine(host: DayHost) -> Callable[[Object], bool]:
+def failing_objects(verdict: Object) -> list[Object]:
+    return [item for item in verdict["applications"]["items"] if item["failing"]]
+
+
+def names_machine(host: DayHost, or_pods: Collection[str] = ()) -> Callable[[Object], bool]:
     """A machine is named if a fault is about it, not if it is only listed or is the witness of another's fault."""
 
     def is_named(verdict: Object) -> bool:
         faults = [fault.get("machine") or fault["cause"] for fault in verdict.get("faults", [])]
         nodes = [node["name"] for node in verdict["nodes"].get("items", [])] + verdict["nodes"].get("silent", [])
         members = [member for member in verdict.get("store", {}).get("members", []) if member["role"] == "silent"]
-        return bool(re.search(rf"\b({host.name}|{re.escape(host.address)})\b", json.dumps([faults, nodes, members])))
+        objects = failing_objects(verdict)
+        text = json.dumps([faults, nodes, members, [item["cause"] for item in objects]])
+        is_in_text = re.search(rf"\b({host.name}|{re.escape(host.address)})\b", text)
+        return bool(is_in_text) or any(item.get("pod") in or_pods for item in objects)
 
     return is_named
 
@@ -235,10 +242,9 @@ def names_object(kind: str, name: str) -> Callable[[Object], bool]:
     """An object is named if it is failing, or is in the cause of one that is."""
 
     def is_named(verdict: Object) -> bool:
-        failing = [item for item in verdict["applications"]["items"] if item["failing"]]
         return any(
             (item["kind"], item["name"]) == (kind, name) or re.search(rf"{kind} (\S+/)?{name}\b", item["cause"])
-            for item in failing
+            for item in failing_objects(verdict)
         )
 
     return is_named

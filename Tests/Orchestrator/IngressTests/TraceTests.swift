@@ -160,6 +160,13 @@ import X509
     try await expect("Broken at Certificate", "\"tls\" not found") {
       $0[.ingresses]["spec"]["tls"] = [["secretName": "tls"]]
     }
+    try await expect("Broken at Certificate", "No rule has the host shoop.test") {
+      $0[.ingresses]["spec"]["tls"] = [["secretName": "tls", "hosts": ["shoop.test"]]]
+    }
+    try await expect("Check Certificate", "only for wiki.test") {
+      try $0.add(.ingresses, "wiki", $0[.ingresses].jsonString.replacing("shop.test", with: "wiki.test"))
+      $0[.ingresses]["spec"]["tls"] = [["secretName": "tls", "hosts": ["wiki.test"]]]
+    }
     try await expect("Broken at Service port", "\"web\" not found") { $0.objects[.services] = [] }
     try await expect("Broken at Service port", "Its ports: 81/TCP") { $0[.services]["spec"]["ports"][0]["port"] = 81 }
     try await expect("Broken at Selector", "web, has app=web") { $0[.services]["spec"]["selector"]["app"] = "wbe" }

@@ -191,9 +191,11 @@ struct IngressHops {
         (entries.first { $0.hosts.contains(host) } ?? entries.first { $0.hosts.contains(where: covers) }
         ?? entries.first { host.isEmpty || $0.hosts.contains("") })?.secret
     else {
-      return entries.isEmpty
-        ? Hop(.ok, "The Ingress names no certificate: use HTTP.")
-        : Hop(.warning, "spec.tls has no entry for \(host), only for \(listed(entries.flatMap(\.hosts))).")
+      if entries.isEmpty { return Hop(.ok, "The Ingress names no certificate: use HTTP.") }
+      let text: String = "spec.tls has no entry for \(host), only for \(listed(entries.flatMap(\.hosts)))."
+      // A host may do without TLS, and a certificate may wait for its rule. Both at once are a typing error.
+      guard let unused = entries.flatMap(\.hosts).first(where: lacksRule) else { return Hop(.warning, text) }
+      return Hop(.broken, text + " No rule has the host \(unused): one of the two is probably mistyped.")
     }
     guard let object = try readings.get(.secrets, name, in: ingress.namespace) else {
       return Hop(.broken, IngressProblem.missingSecret(name).message + ".")
@@ -209,6 +211,17 @@ struct IngressHops {
         .broken, "\(subject) is not for \(host): its DNS names are \(names.isEmpty ? "missing" : listed(names)).")
     }
     return hop(.ok, "\(subject) is valid until \(secret.expiry).")
+  }
+
+  /// Whether no Ingress that the caller may read takes requests for a host.
+  private func lacksRule(for host: String) -> Bool {
+    guard !host.isEmpty, !host.hasPrefix("*."), ingress.defaultBackend == nil else { return false }
+    func takes(_ view: IngressView) -> Bool {
+      view.paths.contains { ["", host, "*" + host.drop { $0 != "." }].contains($0.host) }
+    }
+    if takes(ingress) { return false }
+    if let sharers { return !(sharers[host] ?? []).contains { takes($0.view) } }
+    return !((try? readings.all(.ingresses)) ?? []).map(IngressView.init).contains(where: takes)
   }
 
   // MARK: Backends
