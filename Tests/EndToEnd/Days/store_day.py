@@ -118,9 +118,11 @@ class StoreDay(Operator):
         """Returns true if all running members have served since then, a member with its advice, or false."""
         silent = [member for member in cluster.running if not member.has_served(since)]
         # Both sides of a refused connection log it, so only a minority's warnings are taken for advice.
-        is_overdue = time.monotonic() - since > READ_LOG_AFTER_SECONDS and not cluster.is_majority(len(silent))
+        is_overdue = time.monotonic() - since > READ_LOG_AFTER_SECONDS
         for member in silent:
-            if (member.exits or is_overdue) and (found := self.advice_of(member)):
+            # A member that waits for its only peer says so, and no majority will ever help it.
+            is_heeded = not cluster.is_majority(len(silent)) or "no majority by itself" in member.last_messages()
+            if (member.exits or is_overdue and is_heeded) and (found := self.advice_of(member)):
                 return member, *found
         return not silent
 

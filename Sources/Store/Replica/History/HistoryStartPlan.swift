@@ -25,6 +25,8 @@ public struct HistoryStartPlan: Sendable {
   /// Unless the member is forced, that must be found out before `step` changes a file.
   public let formerURL: String?
   public let step: Step
+  /// The last entry of the member's log.
+  public let lastIndex: LogIndex
   /// Whether the files may be a copy from before terms that their cluster has since had. Unless a majority of the peers
   /// still serves, the member then calls `skipTerms`.
   public private(set) var mayRepeatTerms: Bool
@@ -57,7 +59,7 @@ public struct HistoryStartPlan: Sendable {
       members.filter { $0.id != own && !history.leftBehind.contains($0.id) }
     }
     let newestPeers: [ClusterMember] = peers(among: later ?? logged.members)
-    self.history = history
+    (self.history, lastIndex) = (history, recovered.wal.lastIndex)
     self.peers =
       newestPeers + peers(among: logged.members).filter { peer in !newestPeers.contains { $0.id == peer.id } }
     // A forced member has left behind what it saved before.

@@ -51,7 +51,7 @@ struct HistoryStart {
     switch step {
     case .proceed: break
     case .fork(let cause): history = try await fork(&recovered, &plan, by: cause, disk)
-    case .rejoin(let mustWait): if try await rejoin(plan.peers, as: standing, mustWait: mustWait, disk) { return nil }
+    case .rejoin(let mustWait): if try await rejoin(plan, as: standing, mustWait: mustWait, disk) { return nil }
     }
     if plan.mayRepeatTerms, await barrier(from: plan.peers, as: standing) == nil {
       do { try plan.skipTerms(of: &recovered, count: .random(in: HistoryStartPlan.skippedTerms), disk: disk) } catch {
@@ -108,9 +108,10 @@ struct HistoryStart {
   }
 
   /// Puts the files of a salvaged member aside, if a majority of its peers can replace them.
-  private func rejoin(_ peers: [ClusterMember], as standing: MemberStanding, mustWait: Bool, _ disk: ReplicaDisk)
+  private func rejoin(_ plan: HistoryStartPlan, as standing: MemberStanding, mustWait: Bool, _ disk: ReplicaDisk)
     async throws -> Bool
   {
+    let peers: [ClusterMember] = plan.peers
     var nextWarning: ContinuousClock.Instant = .now
     while true {
       // The open log keeps every other process from running as this member meanwhile.
@@ -126,11 +127,10 @@ struct HistoryStart {
       guard mustWait else { return false }
       if .now >= nextWarning {
         nextWarning = .now + .seconds(30)
+        let advice: String = await repair.advice(waitingFor: peers, withLogThrough: plan.lastIndex)
         log.warning(
-          """
-          this member's log has lost entries; waiting for a majority of its peers {peers}. If they are lost for good, \
-          restart this member once with --force-new-cluster
-          """, metadata: ["peers": "\(peers.flatMap(\.peerURLs).joined(separator: ","))"])
+          "this member's log has lost entries; waiting for a majority of its peers {peers}. {advice}",
+          metadata: ["peers": "\(peers.flatMap(\.peerURLs).joined(separator: ","))", "advice": "\(advice)"])
       }
       try await Task.sleep(for: .milliseconds(500))
     }

@@ -43,6 +43,21 @@ extension SelfRepair {
       .advice(salvage: salvage, repair: command(endpoints, own, isRemoved: true))
   }
 
+  /// For a salvaged member that waits for a majority of its peers. One peer is never a majority, but may have all that
+  /// this member has lost, which forcing this member would throw away.
+  func advice(waitingFor peers: [ClusterMember], withLogThrough last: LogIndex) async -> String {
+    let voters: [ClusterMember] = peers.filter { !$0.isLearner }
+    let (logs, endpoints): ([LogComparison.Voter], [String]) = (
+      await reports(of: voters), voters.compactMap(\.clientURLs.first)
+    )
+    guard !endpoints.isEmpty, logs.contains(where: { $0.report?.index ?? last > last }) else {
+      return "If they are lost for good, restart this member once with --force-new-cluster"
+    }
+    let own: ClusterMember? = ownMember(among: files.lastPosition?.members ?? [])
+    return "If they have none: "
+      + LogComparison(own: nil, others: logs).advice(salvage: "", repair: command(endpoints, own, isRemoved: true))
+  }
+
   private func reports(of voters: [ClusterMember]) async -> [LogComparison.Voter] {
     var reports: [LogComparison.Voter] = []
     for voter in voters {
