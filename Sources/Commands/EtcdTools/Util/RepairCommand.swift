@@ -158,7 +158,8 @@ struct RepairCommand: AsyncParsableCommand {
       if inspection.summary.identity == nil, try fileSystem.size(RecoveredReplica.note(in: data)) != nil {
         return "the member has run before, but there is no log in \(log) (is its disk mounted?)"
       }
-      return inspection.problems.first.map { "\($0)" } ?? unreadable
+      let isSalvaged: Bool = try HistoryFiles(in: data, on: fileSystem).isSalvaged()
+      return inspection.problems.first.map { "\($0)" } ?? unreadable ?? (isSalvaged ? "a salvage has cut the log" : nil)
     } catch {
       guard error.code != .locked else {
         throw StartFailure("a member is using \(data); stop it first")
