@@ -62,15 +62,20 @@ def heed_warnings(day: Operator, target: DayHost, moment: Moment, words: list[st
     return moment, words
 
 
-def type_restore(day: Operator, target: DayHost, words: list[str]) -> str:
-    command = ["snapshot", "restore", *words, *day.port_flags]
-    day.note(f"  {target} restores {' '.join(words)}")
+def stop_as_advised(day: Operator, target: DayHost, words: list[str]) -> None:
+    """A restore on a machine that still runs must be refused, with the command that stops it."""
     if target.is_running:
-        refusal = target.type(*command)
+        refusal = target.type("snapshot", "restore", *words, *day.port_flags)
         if refusal.status == 0:
             raise Violation("keeps serving", f"a restore has replaced the files of the running {target}")
         target.service = None
         day.must(target, *printed(r"(martlet down[^'\n]*)", refusal.errors)[1:])
+
+
+def type_restore(day: Operator, target: DayHost, words: list[str]) -> str:
+    command = ["snapshot", "restore", *words, *day.port_flags]
+    day.note(f"  {target} restores {' '.join(words)}")
+    stop_as_advised(day, target, words)
     said = day.must(target, *command)
     if day.chance(0.2):
         day.count("mistake: restored twice")
@@ -146,6 +151,7 @@ def restore(day: Operator) -> None:
     day.count(f"restore beside running servers: {len(running)}")
     day.clients.rivals = set(running)
     if len(running) == 1:
+        stop_as_advised(day, target, words)
         # A leader notices the loss of its quorum only after an election timeout.
         day.until("the last server fails a write", lambda: not day.clients.takes_write(running[0]))
     for host in day.hosts:

@@ -75,7 +75,8 @@ class StoreDay(Operator):
             self.note(f"   {order.pop()} stays off")
         for count, machine in enumerate(order, start=1):
             self.start(cluster, machine)
-            if is_slow and cluster.is_majority(count + len(cluster.steady)) and not self.entries:
+            votes = sum(each.has_vote for each in order[:count]) + len(cluster.steady)
+            if is_slow and cluster.is_majority(votes) and not self.entries:
                 self.settle(cluster)
             elif is_slow:
                 self.linger(machine, 0.8)
