@@ -48,13 +48,18 @@ enum MetricsPort {
 
   /// Serves until the task is cancelled. A port that is taken is no reason not to work.
   ///
-  /// - Parameter place: an address, a colon and a port; empty for none.
-  static func serve(_ place: String, of component: String, log: Logger) async {
+  /// - Parameters:
+  ///   - place: an address, a colon and a port; empty for none.
+  ///   - pages: further plain texts, by path.
+  static func serve(_ place: String, of component: String, pages: [String: String] = [:], log: Logger) async {
     guard let colon = place.lastIndex(of: ":"), let port = Int(place[place.index(after: colon)...])
     else { return }
     let listener = HTTPListener(
       address: String(place[..<colon]), port: port, tls: nil, logger: log
-    ) { request in answer(request, of: component).compressed(for: request) }
+    ) { request in
+      if let text = pages[request.target.path] { return HTTPResponse(status: 200, body: .bytes(Array(text.utf8))) }
+      return answer(request, of: component).compressed(for: request)
+    }
     do {
       try await listener.run()
     } catch {

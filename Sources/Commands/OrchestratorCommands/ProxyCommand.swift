@@ -133,7 +133,7 @@ struct ProxyCommand: AsyncParsableCommand {
       MetricsPort.markReady()
     }
     Task { [place = metrics.place(usualPort: 10_249) ?? "127.0.0.1:10249"] in
-      await MetricsPort.serve(place, of: "kube-proxy", log: log)
+      await MetricsPort.serve(place, of: "kube-proxy", pages: ["/proxyMode": mode.rawValue], log: log)
     }
     await component.runUntilStopped { [removeRulesOnExit, services, networkPolicy] in
       await withTaskGroup(of: Void.self) { group in
