@@ -32,10 +32,10 @@ import Testing
     health.noteFinished(.roles)
     #expect(hook("rbac/bootstrap-roles") == 200 && hook("bootstrap-controller") == 500)
     await health.run(.customResources) { #expect(hook("start-apiextensions-controllers") == 200) }
-    #expect(hook("start-apiextensions-controllers") == 500)
+    #expect(hook("start-apiextensions-controllers") == 500 && hook("storage-readiness") == 500)
     let running = Task { await cache.run() }
     #expect(await cache.wait(for: .zero, atMost: .seconds(50)))
-    #expect(hook("crd-informer-synced") == 200)
+    #expect(hook("crd-informer-synced") == 200 && hook("storage-readiness") == 200)
     cache.state.withLock { $0.undecryptable[SchemeSource.definitions] = [SchemeSource.definitions + "a": "no key"] }
     #expect(hook("crd-informer-synced") == 500 && hook("start-kube-aggregator-informers") == 200)
     running.cancel()

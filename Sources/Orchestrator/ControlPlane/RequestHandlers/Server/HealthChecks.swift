@@ -118,6 +118,7 @@ package final class HealthChecks: Sendable {
       unfilled ?? ((try? check()) == nil ? "objects that the server needs can't be decrypted" : nil)
     }
     add(hooks: ["generic-apiserver-start-informers", "storage-object-count-tracker-hook"], unfilled)
+    add(hooks: ["storage-readiness"], unfilled)
     add(hooks: ["start-apiserver-admission-initializer"], unreadable { try cache.checkGoverningObjects() })
     add(
       hooks: ["start-apiextensions-informers", "crd-informer-synced"],
