@@ -41,6 +41,9 @@ final class ExtensionFixture: Sendable {
           status: 101, fields: ["Connection": "Upgrade", "Upgrade": "greeting"],
           body: .upgrade(.bytes) { stream in try? await stream.write(Array("hello".utf8)) })
       }
+      if request.target.path.hasSuffix("/moved") {
+        return HTTPResponse(status: 302, fields: ["Location": "/version"], body: .bytes([]))
+      }
       guard let value = await answer(request) else { return .text(404, "there is no such thing") }
       return .json(value)
     }

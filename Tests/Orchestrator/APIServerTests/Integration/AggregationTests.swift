@@ -74,6 +74,8 @@ struct AggregationTests {
       hasDiscovery.withLock { $0 = true }
       try await until { try await status() == 200 }
       #expect(try await conditions()[0]["message"] == "all checks passed")
+      #expect(other.requests.last { $0.target.path == bird }?.fields["X-Forwarded-For"]?.hasSuffix("127.0.0.1") == true)
+      #expect(try await client.text(Self.path + "/namespaces/default/swifts/moved").status == 502)
 
       // Somebody else's verdict is checked, and other conditions stay.
       let written: Value = [["type": "Available", "status": "False"], ["type": "Other", "status": "True"]]
@@ -86,6 +88,8 @@ struct AggregationTests {
       try await until { try await conditions()[0]["reason"] == "MissingEndpoints" }
       try await place([["addresses": ["127.0.0.1"]]])
       try await until { try await conditions()[0]["reason"] == "Passed" }
+      try await store.set("/registry/endpointslices/default/\(ExtensionFixture.service)-1", nil)
+      try await until { try await conditions()[0]["reason"] == "EndpointsNotFound" }
     }
   }
 

@@ -200,6 +200,11 @@ struct APIServiceKeeper: Sendable {
     } catch ServiceEndpoints.Trouble.noPort(let port, _) {
       return .init("ServicePortError", "service/\(place) is not listening on port \(port)")
     } catch ServiceEndpoints.Trouble.noEndpoints {
+      if let (namespace, name) = address.service,
+        !ServiceEndpoints(cache: reader.cache).hasSlices(of: name, in: namespace)
+      {
+        return .init("EndpointsNotFound", "service/\(place) has no EndpointSlices")
+      }
       return .init("MissingEndpoints", "endpoints for service/\(place) have no addresses")
     } catch {
       return .init("FailedDiscoveryCheck", "failing or missing response from \(url): \(error)")

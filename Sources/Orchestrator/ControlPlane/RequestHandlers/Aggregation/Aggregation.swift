@@ -92,6 +92,11 @@ package final class Aggregation: Sendable {
       let response = try await connections.send(
         Self.forwarded(request, of: user), to: address, timeout: Limits.answer,
         isRepeatable: ["GET", "HEAD"].contains(request.method))
+      // A client would follow the redirect with its credentials, to wherever the other server likes.
+      if (300..<400).contains(response.status), response.headers.contains(where: { $0.name.lowercased() == "location" })
+      {
+        return .text(502, "the aggregated API server answered with a redirect, which is not passed on")
+      }
       return Self.answer(response)
     } catch {
       throw .serviceUnavailable("error trying to reach service: \(error)")
@@ -108,6 +113,17 @@ package final class Aggregation: Sendable {
     headers.removeAll {
       ownFields.contains($0.name) || $0.name.hasPrefix("x-remote-")
         || $0.name.hasPrefix("impersonate-")
+    }
+    // The other server's audit log names the client's address, and the same request as this one's.
+    let peer: String = request.connection.peerAddress
+    if let colon = peer.lastIndex(of: ":") {
+      let earlier: [String] = request.fields.values(of: "X-Forwarded-For")
+      headers.removeAll { $0.name == "x-forwarded-for" }
+      headers.append(("x-forwarded-for", (earlier + [String(peer[..<colon])]).joined(separator: ", ")))
+    }
+    if let audit = RequestAudit.current {
+      headers.removeAll { $0.name == "audit-id" }
+      headers.append(("audit-id", audit.identifier))
     }
     headers.append(("x-remote-user", user.name))
     if !user.uid.isEmpty { headers.append(("x-remote-uid", user.uid)) }

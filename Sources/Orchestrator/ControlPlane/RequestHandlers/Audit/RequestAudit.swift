@@ -27,6 +27,8 @@ final class RequestAudit: Sendable {
   private let log: AuditLog
   private let state: Mutex<State>
 
+  var identifier: String { state.withLock { $0.event.identifier } }
+
   /// - Parameter target: as the client sent it.
   init(_ request: HTTPRequest, _ info: RequestInfo, target: RequestTarget, log: AuditLog) {
     self.log = log

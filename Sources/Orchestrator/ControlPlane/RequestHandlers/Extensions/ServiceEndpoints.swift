@@ -75,6 +75,12 @@ package struct ServiceEndpoints: Sendable {
     return addresses
   }
 
+  /// Whether any EndpointSlice belongs to a Service.
+  package func hasSlices(of name: String, in namespace: String) -> Bool {
+    cache.list(prefix: Self.slices, namespace: namespace).objects
+      .contains { $0.labels["kubernetes.io/service-name"].string == name }
+  }
+
   /// Those of the Service's primary family, where it has any: this machine may have no route for the other.
   private func endpointSlices(of service: Value) -> [Value] {
     let view = ServiceView(service)
