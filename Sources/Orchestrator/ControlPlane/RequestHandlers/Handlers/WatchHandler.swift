@@ -34,6 +34,9 @@ struct WatchHandler: Sendable {
       // cache is up to date.
       _ = await reader.cache.wait(for: revision, atMost: WatchCache.Limits.consistencyWait)
       if !reader.cache.isReady { try await reader.waitForCache(.zero) }
+      if sendsInitial == true {
+        try await reader.waitForObjects(of: call.resource, namespace: call.namespace, at: revision)
+      }
       start = sendsInitial == false ? .after(reader.cache.revision) : .now
     case (let revision?, let sendsInitial):
       // Only a client that wants initial events needs the revision now. Other watches wait for it in their stream.
