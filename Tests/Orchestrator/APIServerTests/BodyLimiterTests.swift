@@ -23,4 +23,18 @@ struct BodyLimiterTests {
     limiter.endDecoding(100)
     #expect(await next.value)
   }
+
+  @Test("wait for the webhooks of no other resource, until all those lanes together are full")
+  func lanes() async {
+    let limiter: BodyLimiter = BodyLimiter(.init(smallBytes: 10, decodedBytes: 100, webhookBytes: 200))
+    #expect(await limiter.beginDecoding(100, lane: "configmaps"))
+    let sameLane: Task<Bool, Never> = Task { await limiter.beginDecoding(100, lane: "configmaps") }
+    #expect(await limiter.beginDecoding(100, lane: "pods"))
+    let thirdLane: Task<Bool, Never> = Task { await limiter.beginDecoding(100, lane: "secrets") }
+    #expect(await limiter.beginDecoding(100))
+    thirdLane.cancel()
+    #expect(await !thirdLane.value)
+    limiter.endDecoding(100, lane: "configmaps")
+    #expect(await sameLane.value)
+  }
 }

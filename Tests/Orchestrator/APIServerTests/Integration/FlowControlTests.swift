@@ -95,6 +95,18 @@ struct FlowControlTests {
     #expect(SeatShare.lend(capped, demands: [0, 100]) == [8, 12])
   }
 
+  @Test("a path stands for those below it, with or without a final slash", arguments: ["/logs", "/logs/", "/logs/*"])
+  func paths(path: String) {
+    let rule: Value = [
+      "subjects": [["kind": "User", "user": ["name": "*"]]],
+      "nonResourceRules": [["verbs": ["*"], "nonResourceURLs": [Value(path)]]],
+    ]
+    let schema: FlowSchemaRules = FlowSchemaRules(["spec": ["rules": [rule]]])
+    let user: UserInfo = UserInfo(name: "ann", groups: [])
+    #expect(schema.matches(RequestInfo(path: "/logs/a", verb: "get"), by: user))
+    #expect(!schema.matches(RequestInfo(path: "/logsa", verb: "get"), by: user))
+  }
+
   @Test(
     "the standard schemas classify",
     arguments: [

@@ -27,9 +27,11 @@ final class DynamicAdmission: Sendable {
 
   // MARK: Objects
 
-  /// Whether a webhook's rules match updates of a resource.
-  func hasWebhooks(forUpdatesOf resource: ResourceDefinition, subresource: String) -> Bool {
-    webhooks.concern(updatesOf: resource, subresource: subresource)
+  /// Whether a webhook's rules match an operation on a resource.
+  func hasWebhooks(
+    for operation: AdmissionRequest.Operation, of resource: ResourceDefinition, subresource: String
+  ) -> Bool {
+    webhooks.concern(operation, of: resource, subresource: subresource)
   }
 
   /// Applies mutating policies and calls the mutating webhooks.

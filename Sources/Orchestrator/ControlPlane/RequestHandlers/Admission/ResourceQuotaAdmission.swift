@@ -30,11 +30,6 @@ import Primitives
 /// ## What is left out
 /// Another server may write before it has heard of a new quota. The controllers count again a little later.
 final class ResourceQuotaAdmission: Sendable {
-  enum Limits {
-    /// Attempts of a write whose quotas changed meanwhile. Each failed attempt means that another write succeeded.
-    static let attempts = 100
-  }
-
   /// A write of one object.
   enum CountedWrite {
     case creation(Value)
@@ -71,7 +66,7 @@ final class ResourceQuotaAdmission: Sendable {
   /// Carries out a write together with what it changes of its namespace's quotas.
   ///
   /// - Parameter write: one attempt, with companions for its transaction.
-  /// - Throws: 403 where a quota doesn't allow it, 409 where quotas kept changing.
+  /// - Throws: 403 where a quota doesn't allow it, 504 where quotas kept changing.
   func enforce(
     _ counted: CountedWrite, of resource: ResourceDefinition, name: String, in namespace: String,
     _ write: ([StoreSwap.Companion]) async throws(StatusError) -> StoreWriter.Outcome
@@ -92,8 +87,11 @@ final class ResourceQuotaAdmission: Sendable {
     }
     await namespaces.lock(namespace)
     defer { namespaces.unlock(namespace) }
-    for attempt in 1...Limits.attempts {
-      let isFirst = attempt == 1
+    var budget: RetryBudget = RetryBudget()
+    var isFirst: Bool = true
+    while true {
+      defer { isFirst = false }
+      if !isFirst { try await budget.spend() }
       switch charge.decide(try await complete(quotas(namespace, mayBeOld: isFirst), for: charge)) {
       // Something may have gone that the cache still counts.
       case .refused where isFirst: continue
@@ -104,7 +102,6 @@ final class ResourceQuotaAdmission: Sendable {
         else { return outcome }
       }
     }
-    throw .conflict(resource.groupResource, name: name, why: "the quotas of \(namespace) keep changing")
   }
 
   private static func companions(_ quotas: [Value]) throws(StatusError) -> [StoreSwap.Companion] {

@@ -42,7 +42,7 @@ final class FlowRoute: Sendable {
   ///
   /// - Parameter isCounted: false for a request that needs none.
   /// - Returns: nil where the request is refused.
-  func enter(_ info: RequestInfo, by user: UserInfo, isCounted: Bool, patience: () -> Duration) async -> Seat? {
+  func enter(_ info: RequestInfo, by user: UserInfo, isCounted: Bool, timeout: () -> Duration) async -> Seat? {
     let start = MonotonicTime.now
     if !isCounted || gate.takeSeat() {
       tally.counts.withLock { counts in
@@ -52,7 +52,7 @@ final class FlowRoute: Sendable {
       return Seat(isCounted: isCounted, queue: nil, since: start)
     }
     tally.counts.withLock { $0.waiting += 1 }
-    let outcome = await gate.wait(flow: schema.flow(info, by: user), atMost: patience())
+    let outcome = await gate.wait(flow: schema.flow(info, by: user), atMost: timeout())
     let now = MonotonicTime.now
     return tally.counts.withLock { counts in
       counts.waiting -= 1
@@ -76,6 +76,13 @@ final class FlowRoute: Sendable {
       counts.executing -= 1
       counts.executions.add(seconds)
     }
+  }
+
+  /// The response to a request that got no seat.
+  func refusal() -> HTTPResponse {
+    var response: HTTPResponse = MaxInFlightLimiter.refusal
+    response.fields["Retry-After"] = String(gate.noteRefusal())
+    return marking(response)
   }
 
   /// Adds headers that show how the request was classified. They carry UIDs, since the client may not be allowed to

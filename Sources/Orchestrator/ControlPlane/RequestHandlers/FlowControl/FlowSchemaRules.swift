@@ -40,6 +40,7 @@ struct FlowSchemaRules: Sendable {
         && paths.contains { path in
           path == "*" || path == info.path
             || info.path.hasPrefix(path.hasSuffix("/*") ? String(path.dropLast()) : path + "/")
+            || path.hasSuffix("/") && info.path.hasPrefix(path)
         }
     }
   }

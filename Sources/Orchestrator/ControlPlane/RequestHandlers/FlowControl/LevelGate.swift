@@ -15,12 +15,16 @@ final class LevelGate: Sendable {
     var level = PriorityLevel()
     var waiters: [UInt64: Waiter] = [:]
     var lastRequest: UInt64 = 0
+    var advice: RetryAdvice = RetryAdvice()
   }
 
   private let state = Mutex(State())
 
   /// Takes a seat if one is free.
   func takeSeat() -> Bool { state.withLock { $0.level.takeSeat() } }
+
+  /// Returns the seconds after which the refused client should try again.
+  func noteRefusal() -> Int { state.withLock { $0.advice.refuse(at: .now) } }
 
   /// Waits for a seat, until the time is over or the task is cancelled.
   func wait(flow: UInt64, atMost patience: Duration) async -> Outcome {

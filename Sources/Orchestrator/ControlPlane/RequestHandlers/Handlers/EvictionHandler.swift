@@ -5,6 +5,11 @@ import Primitives
 
 /// The subresource `pods/eviction`.
 struct EvictionHandler: Sendable {
+  enum Limits {
+    /// Evictions in a budget's status that its controller has not confirmed yet. As in Kubernetes.
+    static let disruptedPods: Int = 2_000
+  }
+
   let reader: ObjectReader
   let lister: ObjectLister
   let pipeline: WritePipeline
@@ -47,15 +52,13 @@ struct EvictionHandler: Sendable {
   ) async throws(StatusError) {
     var deletion: DeleteOptions = deletion
     deletion.sparesReadyPod = !PodView(pod.value).isReady
-    if Self.countsForBudgets(pod.value) {
-      // The server writes these statuses. The client owns nothing of them.
-      var own = options
-      own.fieldManager = ""
-      if try await spendBudget(for: pod, own) { deletion.sparesReadyPod = false }
-      try await noteEviction(of: pod, call.resource, deletion, own)
-      // The condition has given the pod a new version.
-      deletion.revision = nil
-    }
+    // The server writes these statuses. The client owns nothing of them.
+    var own = options
+    own.fieldManager = ""
+    if Self.countsForBudgets(pod.value), try await spendBudget(for: pod, own) { deletion.sparesReadyPod = false }
+    try await noteEviction(of: pod, call.resource, deletion, own)
+    // The condition has given the pod a new version.
+    deletion.revision = nil
     guard
       try await deleter.delete(key: call.key, name: call.info.name, of: call.resource, deletion, options) != nil
     else { throw call.notFound }
@@ -71,17 +74,26 @@ struct EvictionHandler: Sendable {
   private func noteEviction(
     of pod: StoredObject, _ resource: ResourceDefinition, _ deletion: DeleteOptions, _ options: WriteOptions
   ) async throws(StatusError) {
-    for _ in 0..<WritePipeline.Limits.attempts {
+    var attempts: WriteAttempts = WriteAttempts(pipeline.queue, key: pod.key, isDryRun: options.isDryRun)
+    defer { attempts.end() }
+    // With a resourceVersion as precondition, a repetition would fail on its own write.
+    var mayRepeat: Bool = deletion.revision == nil
+    while true {
+      try await attempts.begin()
       guard let current = try await reader.stored(at: pod.key, of: resource), current.uid == pod.uid else { return }
       try deletion.checkPreconditions(current, of: resource)
       var changed = current.value
       changed.setCondition(
         "DisruptionTarget", status: "True", reason: "EvictionByEvictionAPI",
         message: "Eviction API: evicting", now: environment.now())
-      if try await pipeline.update(current, to: changed, of: resource, subresource: "status", options)
-        != nil
-      {
+      do throws(StatusError) {
+        let written = try await pipeline.update(current, to: changed, of: resource, subresource: "status", options)
+        guard let written else { continue }
+        _ = attempts.finish(written)
         return
+      } catch  where error.code == 500 && mayRepeat {
+        // The store's response may have been lost, and setting the condition twice does no harm.
+        mayRepeat = false
       }
     }
   }
@@ -94,7 +106,12 @@ struct EvictionHandler: Sendable {
   ) async throws(StatusError) -> Bool {
     let policy = GroupVersion(group: "policy", version: "v1")
     guard let resource = reader.scheme().resource(policy, "poddisruptionbudgets") else { return true }
-    for _ in 0..<WritePipeline.Limits.attempts {
+    // The budget is known only after the list, so the evictions of a namespace share one line.
+    var attempts: WriteAttempts = WriteAttempts(
+      pipeline.queue, key: resource.storageKeyPrefix(namespace: pod.namespace), isDryRun: options.isDryRun)
+    defer { attempts.end() }
+    while true {
+      try await attempts.begin()
       let page = try await lister.page(resource, namespace: pod.namespace, ListOptions())
       let budgets = page.objects.filter { budget in
         guard !budget.value["spec"]["selector"].isNull else { return false }
@@ -114,7 +131,6 @@ struct EvictionHandler: Sendable {
       // Another eviction was faster: what is left is looked at anew.
       if written != nil { return true }
     }
-    throw .tooManyRequests("the disruption budget changed meanwhile", retryAfterSeconds: 1)
   }
 
   /// A pod that serves nobody may go where the budget's policy, or enough others that serve, allow it.
@@ -131,9 +147,9 @@ struct EvictionHandler: Sendable {
   ) throws(StatusError) -> Value {
     let status = budget.value["status"]
     let generation = budget.value["metadata"]["generation"].integer ?? 0
-    func refusal(_ reason: String) -> StatusError {
+    func refusal(_ reason: String, retryAfterSeconds: Int = 0) -> StatusError {
       var error = StatusError.tooManyRequests(
-        "Cannot evict pod as it would violate the pod's disruption budget.", retryAfterSeconds: 0)
+        "Cannot evict pod as it would violate the pod's disruption budget.", retryAfterSeconds: retryAfterSeconds)
       error.details?.causes = [
         StatusError.Cause(reason: "DisruptionBudget", message: reason)
       ]
@@ -141,10 +157,21 @@ struct EvictionHandler: Sendable {
     }
     guard status["observedGeneration"].integer ?? 0 >= generation else {
       throw refusal(
-        "The disruption budget \(budget.name) is still being processed by the server.")
+        "The disruption budget \(budget.name) is still being processed by the server.", retryAfterSeconds: 10)
     }
     let allowed = status["disruptionsAllowed"].integer ?? 0
+    if status["disruptedPods"].members.count > Limits.disruptedPods {
+      throw .forbidden(
+        GroupResource(group: "policy", resource: "poddisruptionbudget"), name: budget.name,
+        why: "its controller has not confirmed more than \(Limits.disruptedPods) evictions")
+    }
     guard allowed > 0 else {
+      let condition: Value? = AnyObjectView(budget.value).condition("DisruptionAllowed")
+      if let condition, condition["status"] == "False", condition["reason"] == "SyncFailed" {
+        throw refusal(
+          "The disruption budget \(budget.name) does not allow evicting pods currently because it failed sync: "
+            + (condition["message"].string ?? ""))
+      }
       throw refusal(
         "The disruption budget \(budget.name) needs \(status["desiredHealthy"].integer ?? 0) "
           + "healthy pods and has \(status["currentHealthy"].integer ?? 0) currently")
@@ -152,6 +179,11 @@ struct EvictionHandler: Sendable {
     var changed = budget.value
     changed["status"]["disruptionsAllowed"] = .integer(allowed - 1)
     changed["status"]["disruptedPods"][pod.name] = Value(environment.now().description)
+    if allowed == 1 {
+      changed.setCondition(
+        "DisruptionAllowed", status: "False", reason: "InsufficientPods", message: "", now: environment.now(),
+        extra: ["observedGeneration": status["observedGeneration"]])
+    }
     return changed
   }
 }

@@ -63,33 +63,34 @@ final class WriteHandler: Sendable {
     try call.checkIdentity(of: &object)
     let revision = try body.value.givenRevision()
     options.isIdempotent = revision == nil
-    do throws(StatusError) {
-      let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
-        if let revision, revision != old.revision {
-          throw .conflict(call.resource.groupResource, name: call.info.name)
-        }
-        if revision == nil, !call.resource.strategy.allowsUnconditionalUpdate {
-          // Kubernetes names the resource here, not the kind.
-          throw .invalid(
-            GroupVersionKind(call.resource.groupVersion, call.resource.plural), name: call.info.name,
-            [.invalid(FieldPath("metadata.resourceVersion"), 0, "must be specified for an update")])
-        }
-        try call.checkUID(of: object, against: old)
-        return try await pipeline.update(
-          old, to: object, of: call.resource, subresource: call.info.subresource, options)
+    var status: Int = 200
+    let written = try await pipeline.retryOnConflict(call, options) { old async throws(StatusError) in
+      if let revision, revision != old.revision {
+        throw .conflict(call.resource.groupResource, name: call.info.name)
       }
-      return try await answers.object(written.object, of: call.resource, convertedBy: reader.converter)
-        .warning(warnings)
-    } catch  where error.reason == .notFound {
-      guard call.resource.strategy.allowsCreateOnUpdate, call.info.subresource.isEmpty,
-        revision == nil, object["metadata"]["uid"].isEmpty
-      else { throw error }
+      if revision == nil, !call.resource.strategy.allowsUnconditionalUpdate {
+        // Kubernetes names the resource here, not the kind.
+        throw .invalid(
+          GroupVersionKind(call.resource.groupVersion, call.resource.plural), name: call.info.name,
+          [.invalid(FieldPath("metadata.resourceVersion"), 0, "must be specified for an update")])
+      }
+      try call.checkUID(of: object, against: old)
+      return try await pipeline.update(
+        old, to: object, of: call.resource, subresource: call.info.subresource, options)
+    } ifAbsent: { () async throws(StatusError) -> WriteResult? in
+      guard call.resource.strategy.allowsCreateOnUpdate, call.info.subresource.isEmpty else { throw call.notFound }
+      if let uid = object["metadata"]["uid"].string, !uid.isEmpty {
+        throw .conflict(
+          call.resource.groupResource, name: call.info.name,
+          why: "Precondition failed: UID in precondition: \(uid), UID in object meta: ")
+      }
       try await checkMayCreate(call)
-      let object = try await pipeline.create(
-        body.value, of: call.resource, namespace: call.namespace, options)
-      return try await answers.object(object, of: call.resource, convertedBy: reader.converter, status: 201)
-        .warning(warnings)
+      let created: WriteResult? = try await pipeline.createIfAbsent(body.value, call, options)
+      if created != nil { status = 201 }
+      return created
     }
+    return try await answers.object(written.object, of: call.resource, convertedBy: reader.converter, status: status)
+      .warning(warnings)
   }
 
   /// An update or apply that finds no object creates one, and needs the permission to create.

@@ -22,7 +22,13 @@ package struct ObjectDeleter: Sendable {
     var options = options
     options.isIdempotent = deletion.revision == nil
     let node: String? = options.author?.nodeName
-    for _ in 0..<WritePipeline.Limits.attempts {
+    let hasWebhooks: Bool = dynamicAdmission.hasWebhooks(for: .delete, of: resource, subresource: "")
+    var attempts: WriteAttempts = WriteAttempts(
+      pipeline.queue, key: key, callsWebhooks: hasWebhooks || resource.storage.webhook != nil,
+      isDryRun: options.isDryRun)
+    defer { attempts.end() }
+    while true {
+      try await attempts.begin()
       guard let old = try await reader.stored(at: key, of: resource) else { return nil }
       if let node { try NodeRestriction.checkDeletion(of: old, by: node, in: resource) }
       try await allocator.admitRelease(of: old, from: resource)
@@ -50,12 +56,12 @@ package struct ObjectDeleter: Sendable {
       }
       if isComplete {
         if let removed = try await pipeline.remove(old, of: resource, options) {
-          guard resource.isPod else { return .deleted(removed) }
+          guard resource.isPod else { return attempts.finish(.deleted(removed)) }
           object["metadata"]["resourceVersion"] = Value(String(removed.revision.rawValue))
           let last: StoredObject = StoredObject(removed, as: object)
           // The DELETED event shares these bytes. A dry run and a lost answer have no revision of their own.
           if last.revision > max(old.revision, reader.cache.revision) { reader.cache.anticipate(last) }
-          return .deleted(last)
+          return attempts.finish(.deleted(last))
         }
         continue
       }
@@ -63,11 +69,10 @@ package struct ObjectDeleter: Sendable {
       let outcome = try await writer.put(
         resource.storage.served(object), of: resource, key: old.key, expected: old.revision, options)
       switch outcome {
-      case .done(let stored): return .stored(stored)
+      case .done(let stored): return attempts.finish(.stored(stored))
       case .conflict, .taken: continue
       }
     }
-    throw .conflict(resource.groupResource, name: name)
   }
 
   /// Sets the deletionTimestamp, the grace period and the finalizers of the propagation policy.
@@ -76,6 +81,12 @@ package struct ObjectDeleter: Sendable {
   ) {
     let now = self.now()
     let grace = resource.isPod ? Self.podGrace(object, deletion.gracePeriodSeconds) : 0
+    // During a grace period, only a request that shortens it has any effect.
+    if let pending = object["metadata"]["deletionGracePeriodSeconds"].integer, pending > 0, resource.isPod,
+      !object["metadata"]["deletionTimestamp"].isNull, deletion.gracePeriodSeconds == nil || grace >= pending
+    {
+      return
+    }
     var finalizers = object["metadata"]["finalizers"].strings
     let own = ["orphan", "foregroundDeletion"]
     // The garbage collector ignores the dependents of Events, so a propagation finalizer would never be removed.
@@ -86,7 +97,9 @@ package struct ObjectDeleter: Sendable {
       finalizers.removeAll { own.contains($0) }
       if propagation == .orphan { finalizers.append("orphan") }
       if propagation == .foreground { finalizers.append("foregroundDeletion") }
-      object["metadata"]["finalizers"] = finalizers.isEmpty ? .null : Value(finalizers)
+      if Set(finalizers) != Set(object["metadata"]["finalizers"].strings) {
+        object["metadata"]["finalizers"] = finalizers.isEmpty ? .null : Value(finalizers)
+      }
     }
     let isMarked = !object["metadata"]["deletionTimestamp"].isNull
     if !isMarked || deletion.gracePeriodSeconds != nil { object.scheduleDeletion(graceSeconds: grace, now: now) }

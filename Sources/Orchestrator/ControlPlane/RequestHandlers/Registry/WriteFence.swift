@@ -9,8 +9,9 @@ import Primitives
 /// Admission reads a cache, and a write can be delayed for any time after it. So the write's transaction compares the
 /// revision of the object that was judged.
 struct WriteFence: Sendable {
-  /// How often the other object may change before the write gives up.
-  private static let attempts: Int = 10
+  /// How often the other object may change before the write gives up. A line of writers at that object pauses
+  /// several times within so many attempts (`WriteQueue`).
+  private static let attempts: Int = 200
   /// A store that takes seconds for a write loses every race against a Lease's renewals. After this many, the write
   /// goes on with the Lease just read: otherwise a slow disk would stop all controllers.
   private static let leaseAttempts: Int = 3

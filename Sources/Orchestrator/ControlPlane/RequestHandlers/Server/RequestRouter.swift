@@ -126,9 +126,9 @@ package final class RequestRouter: Sendable {
       // A watch has a seat while it starts, other streams have none.
       if let flows, !key.isLongRunning || info.verb == "watch" {
         let route = flows.route(info, by: user)
-        let patience = { (self.timeLimit(of: request) ?? self.requestTimeout) / 4 }
-        guard let seat = await route.enter(info, by: user, isCounted: flows.counts(key.isMutating), patience: patience)
-        else { return route.marking(MaxInFlightLimiter.refusal) }
+        let timeout = { min((self.timeLimit(of: request) ?? self.requestTimeout) / 4, Duration.seconds(60)) }
+        guard let seat = await route.enter(info, by: user, isCounted: flows.counts(key.isMutating), timeout: timeout)
+        else { return route.refusal() }
         defer { route.leave(seat) }
         do throws(StatusError) { return route.marking(try await respond(request, info, user, warnings, audit)) } catch {
           return route.marking(failure(error, of: request))
@@ -238,8 +238,9 @@ package final class RequestRouter: Sendable {
       }
       return try await endpoints.answer(request, info)
     }
-    guard await bodies.beginDecoding(request.body.count) else { return MaxInFlightLimiter.refusal }
-    defer { bodies.endDecoding(request.body.count) }
+    let lane: String? = bodies.counts(request.body.count) ? resources.resourceWithWebhooks(info) : nil
+    guard await bodies.beginDecoding(request.body.count, lane: lane) else { return MaxInFlightLimiter.refusal }
+    defer { bodies.endDecoding(request.body.count, lane: lane) }
     guard let header = request.fields[LeaderTerm.header] else {
       return try await resources.dispatch(request, info, user, warnings)
     }

@@ -121,6 +121,19 @@ package final class ResourceRouter: Sendable {
     }
   }
 
+  /// The name of a request's resource, if webhooks admit or convert its writes.
+  func resourceWithWebhooks(_ info: RequestInfo) -> String? {
+    let groupVersion: GroupVersion = GroupVersion(group: info.group, version: info.version)
+    guard let resource = reader.scheme().resource(groupVersion, info.resource) else { return nil }
+    // An update or a patch may create its object.
+    let operations: [AdmissionRequest.Operation] =
+      info.verb == "create" ? [.create] : info.verb.hasPrefix("delete") ? [.delete] : [.create, .update]
+    let hasWebhooks: Bool = operations.contains {
+      dynamicAdmission.hasWebhooks(for: $0, of: resource, subresource: info.subresource)
+    }
+    return hasWebhooks || resource.storage.webhook != nil ? "\(info.resource).\(info.group)" : nil
+  }
+
   private func dispatchSubresource(
     _ call: ResourceCall
   ) async throws(StatusError) -> HTTPResponse {

@@ -85,13 +85,13 @@ final class AdmissionWebhooks: Sendable {
     return try await phase.settled() ?? []
   }
 
-  /// Whether webhooks may be asked about updates of a resource.
-  func concern(updatesOf resource: ResourceDefinition, subresource: String) -> Bool {
+  /// Whether webhooks may be asked about an operation on a resource.
+  func concern(_ operation: AdmissionRequest.Operation, of resource: ResourceDefinition, subresource: String) -> Bool {
     let webhooks = [mutating, validating].flatMap { $0.current ?? [] }
     if webhooks.isEmpty { return false }
     let versions = scheme().versions(of: resource)
     return webhooks.contains {
-      $0.filter.version(for: .update, of: versions, subresource: subresource) != nil
+      $0.filter.version(for: operation, of: versions, subresource: subresource) != nil
     }
   }
 

@@ -19,7 +19,7 @@ import Primitives
 ///
 /// An address's key is an IPAddress of the API; whoever writes down one of his own keeps Services from having it.
 ///
-/// The lower part of the addresses is left to those who ask for a particular one, as Kubernetes does it.
+/// The lower part of the addresses and ports is left to those who ask for a particular one, as Kubernetes does it.
 /// Source: Kubernetes, "Service ClusterIP allocation", "NodePort".
 package struct ServiceAllocation: Sendable {
   enum Limits {
@@ -122,7 +122,7 @@ package struct ServiceAllocation: Sendable {
       errors += ServiceFamilies.complete(&service["spec"], from: old["spec"], ranges: ranges)
       if errors.isEmpty { try setAddresses(&service, blocks, before, taken, &requested, &errors, &random) }
     }
-    if ServiceView(service).needsNodePorts || !ServiceView(service).nodePorts.isEmpty {
+    if case let view = ServiceView(service), view.needsNodePorts || view.needsHealthPort || !view.nodePorts.isEmpty {
       try setPorts(&service, before, taken, &requested, &errors, &random)
     }
     guard errors.isEmpty else {
@@ -144,7 +144,11 @@ package struct ServiceAllocation: Sendable {
     for (index, family) in service["spec"]["ipFamilies"].elements.enumerated() {
       let pools = (ranges + blocks.filter { !ranges.contains($0) }).filter { $0.isV6 == (family == "IPv6") }
       guard let wish = service["spec"]["clusterIPs"][index].string else {
-        addresses.append(Value(try freeAddress(in: pools, taken, &random)))
+        guard let address = freeAddress(in: pools, taken, &random) else {
+          let name: String = quoted(ServiceView(service).name)
+          throw .internalError("failed to allocate a serviceIP for Service \(name): range is full")
+        }
+        addresses.append(Value(address))
         continue
       }
       let key = Self.key(ofAddress: wish)
@@ -165,22 +169,21 @@ package struct ServiceAllocation: Sendable {
     service["spec"]["clusterIPs"] = .array(addresses)
   }
 
-  private func freeAddress(
-    in pools: [CIDR], _ taken: Set<String>, _ random: inout RandomSource
-  ) throws(StatusError) -> String {
-    var address: String?
-    for block in pools where address == nil {
-      let count = block.assignableCount
-      // Kubernetes' rule for the part that is given away on request only.
-      let reserved = min(max(16, count / 16), 256, count / 2)
-      address =
-        choose(from: reserved..<count, taken, &random) { Self.addressPrefix + block.assignableAddress($0) }
-        ?? choose(from: 0..<reserved, taken, &random) { Self.addressPrefix + block.assignableAddress($0) }
+  private func freeAddress(in pools: [CIDR], _ taken: Set<String>, _ random: inout RandomSource) -> String? {
+    for block in pools {
+      let count: UInt64 = block.assignableCount
+      let band: UInt64 = Self.staticBand(of: count, part: 16, most: 256)
+      let key: String? = choose(among: count, sparing: band, taken, &random) {
+        Self.addressPrefix + block.assignableAddress($0)
+      }
+      if let key { return String(key.dropFirst(Self.addressPrefix.count)) }
     }
-    guard let address else {
-      throw .internalError("failed to allocate a serviceIP: range is full")
-    }
-    return String(address.dropFirst(Self.addressPrefix.count))
+    return nil
+  }
+
+  /// The size of a range's lower part, by Kubernetes' rule. Manifests name addresses and ports from there.
+  private static func staticBand(of count: UInt64, part: UInt64, most: UInt64) -> UInt64 {
+    count <= 16 ? 0 : min(max(16, count / part), most)
   }
 
   private func setPorts(
@@ -201,9 +204,11 @@ package struct ServiceAllocation: Sendable {
     }
     var used: Set<String> = taken.union(ServiceView(service).nodePorts.map { Self.portPrefix + "\($0)" })
     func free() throws(StatusError) -> Int64 {
-      let range = UInt64(ports.lowerBound)..<UInt64(ports.upperBound) + 1
+      let count: UInt64 = UInt64(ports.count)
+      let band: UInt64 = Self.staticBand(of: count, part: 32, most: 128)
+      let first: UInt64 = UInt64(ports.lowerBound)
       guard
-        let key = choose(from: range, used, &random, { Self.portPrefix + "\($0)" }),
+        let key = choose(among: count, sparing: band, used, &random, { Self.portPrefix + "\(first + $0)" }),
         let number = Int64(key.dropFirst(Self.portPrefix.count))
       else { throw .internalError("failed to allocate a nodePort: range is full") }
       used.insert(key)
@@ -220,12 +225,11 @@ package struct ServiceAllocation: Sendable {
     if let number = service["spec"]["healthCheckNodePort"].integer, number != 0 {
       wish(number, FieldPath("spec").child("healthCheckNodePort"))
     }
-    guard needsPorts else { return }
     var entries: [Value] = service["spec"]["ports"].elements
     // The same port of another protocol may share the number.
     var assigned: [Int64?: Value] = [:]
     for port in entries.reversed() where port["nodePort"].integer ?? 0 != 0 { assigned[port["port"].integer] = port }
-    for (index, port) in entries.enumerated() where port["nodePort"].integer ?? 0 == 0 {
+    for (index, port) in entries.enumerated() where needsPorts && port["nodePort"].integer ?? 0 == 0 {
       if let twin = assigned[port["port"].integer], twin["protocol"] != port["protocol"] {
         entries[index]["nodePort"] = twin["nodePort"]
       } else {
@@ -239,6 +243,15 @@ package struct ServiceAllocation: Sendable {
     {
       service["spec"]["healthCheckNodePort"] = .integer(try free())
     }
+  }
+
+  /// A free key among the first `count`; one of the first `band` only where all others are taken.
+  private func choose(
+    among count: UInt64, sparing band: UInt64, _ taken: Set<String>, _ random: inout RandomSource,
+    _ key: (UInt64) -> String
+  ) -> String? {
+    if let found = choose(from: band..<count, taken, &random, key) { return found }
+    return choose(from: 0..<band, taken, &random, key)
   }
 
   /// A key of the range that isn't taken: guessed, then looked for.

@@ -30,13 +30,12 @@ struct ServiceAllocator: Sendable {
 
   /// Prepares the next attempt after the store found keys in use.
   ///
-  /// - Throws: 422 where the client asked for one of these keys; 503 after the last attempt.
+  /// - Throws: 422 where the client asked for one of these keys.
   func noteCollision(
-    _ keys: [[UInt8]], name: String, of resource: ResourceDefinition, isLastAttempt: Bool, _ progress: inout Progress
+    _ keys: [[UInt8]], name: String, of resource: ResourceDefinition, _ progress: inout Progress
   ) async throws(StatusError) {
     let errors = keys.compactMap { progress.requested[String(decoding: $0, as: UTF8.self)] }
     guard errors.isEmpty else { throw .invalid(resource.kind, name: name, errors) }
-    if isLastAttempt { throw .serviceUnavailable("concurrent requests took each cluster IP or node port tried") }
     progress.taken = try await takenKeys()
   }
 

@@ -12,7 +12,8 @@ import Primitives
 /// A dry run takes the same way, and `StoreWriter` leaves out the swap.
 package final class WritePipeline: Sendable {
   package enum Limits {
-    /// The maximum number of attempts for a retryable write that conflicts with other writes.
+    /// The attempts to generate a free name, and of those writes of the server's own that it repeats later anyway.
+    /// A client's write that loses against others has a `RetryBudget` instead.
     package static let attempts = 10
   }
 
@@ -26,6 +27,12 @@ package final class WritePipeline: Sendable {
     case definitionsChanged
   }
 
+  private enum Creation {
+    case stored(StoredObject)
+    case exists(name: String)
+  }
+
+  let queue: WriteQueue = WriteQueue()
   private let admission: AdmissionChain
   private let quotas: ResourceQuotaAdmission
   private let reader: ObjectReader
@@ -52,6 +59,30 @@ package final class WritePipeline: Sendable {
     _ value: Value, of resource: ResourceDefinition, namespace: String, _ options: WriteOptions,
     isRecorded: Bool = false
   ) async throws(StatusError) -> StoredObject {
+    switch try await creation(value, of: resource, namespace: namespace, options, isRecorded: isRecorded) {
+    case .stored(let object): return object
+    case .exists(let name): throw await alreadyExists(name, of: resource, namespace: namespace)
+    }
+  }
+
+  /// Creates the object that an update or an apply has not found.
+  ///
+  /// - Returns: nil where another write has created it first.
+  func createIfAbsent(
+    _ value: Value, _ call: ResourceCall, _ options: WriteOptions, isRecorded: Bool = false
+  ) async throws(StatusError) -> WriteResult? {
+    var value: Value = value
+    // As in Kubernetes, a resourceVersion is a precondition only for an object that exists.
+    value["metadata"]["resourceVersion"] = .null
+    switch try await creation(value, of: call.resource, namespace: call.namespace, options, isRecorded: isRecorded) {
+    case .stored(let object): return .stored(object)
+    case .exists: return nil
+    }
+  }
+
+  private func creation(
+    _ value: Value, of resource: ResourceDefinition, namespace: String, _ options: WriteOptions, isRecorded: Bool
+  ) async throws(StatusError) -> Creation {
     if resource.isNamespaced && namespace.isEmpty {
       throw .badRequest("an empty namespace may not be set during creation")
     }
@@ -60,20 +91,17 @@ package final class WritePipeline: Sendable {
       resource: resource, namespace: namespace, replaced: nil, subresource: "",
       fields: isRecorded ? nil : fieldManager(of: resource, "", options, now), options: options, now: now)
     var attempts = 0
+    var budget: RetryBudget = RetryBudget()
     while true {
-      attempts += 1
       var state = WriteState(object: value)
       switch try await run(write, &state) {
-      case .written(let result): return result.object
+      case .written(let result): return .stored(result.object)
       case .conflict:
+        attempts += 1
         let isNameGenerated = value["metadata"]["name"].isEmpty && !value["metadata"]["generateName"].isEmpty
         if isNameGenerated, attempts < Limits.attempts { continue }
-        throw await alreadyExists(Self.name(write, state), write)
-      case .definitionsChanged:
-        if attempts < Limits.attempts { continue }
-        throw .conflict(
-          resource.groupResource, name: Self.name(write, state), why: "too many concurrent writes of \(resource.plural)"
-        )
+        return .exists(name: Self.name(write, state))
+      case .definitionsChanged: try await budget.spend()
       }
     }
   }
@@ -116,7 +144,8 @@ package final class WritePipeline: Sendable {
     return nil
   }
 
-  /// Updates the object that a request names, and retries whenever another write came first.
+  /// Updates the object that a request names, and retries whenever another write came first. The writers of a
+  /// contended object take turns (`WriteQueue`).
   ///
   /// The first attempt starts from the cached object and saves a read: if the cache lags, the swap fails and nothing is
   /// lost. But a stale object may also cause a refusal or a no-op, so these are repeated with the store's object.
@@ -124,41 +153,61 @@ package final class WritePipeline: Sendable {
   /// Three cases read the store at once. A dry run has no swap that would notice a stale object. A Service would
   /// allocate in vain, and webhooks would be called in vain.
   ///
-  /// - Parameter body: one attempt; nil where another write came first.
-  /// - Throws: 404, what `body` throws for the newest object, and 409 after too many attempts.
+  /// - Parameters:
+  ///   - body: one attempt; nil where another write came first.
+  ///   - ifAbsent: one attempt where the store has no such object; nil where another write came first.
+  /// - Throws: what an attempt throws for the newest object, and 504 (`RetryBudget`).
   func retryOnConflict(
     _ call: ResourceCall, _ options: WriteOptions,
-    _ body: (StoredObject) async throws(StatusError) -> WriteResult?
+    _ body: (StoredObject) async throws(StatusError) -> WriteResult?,
+    ifAbsent: () async throws(StatusError) -> WriteResult?
   ) async throws(StatusError) -> WriteResult {
-    if !options.isDryRun, !ServiceAllocation.concerns(call.resource),
-      !admission.dynamicAdmission.hasWebhooks(forUpdatesOf: call.resource, subresource: call.info.subresource),
-      let cached = reader.cache.get(key: call.key, prefix: call.resource.storageKeyPrefix())
-    {
-      do throws(StatusError) {
-        let old = try await reader.converter.served(cached, as: call.resource)
-        // Parses the object once for all steps.
-        _ = reader.cache.readValues.value(of: old)
-        switch try await body(old) {
-        case .unchanged?, nil: break
-        case let written?: return written
+    let key: String = call.key
+    let hasWebhooks: Bool =
+      admission.dynamicAdmission.hasWebhooks(for: .update, of: call.resource, subresource: call.info.subresource)
+    let readsStore: Bool = options.isDryRun || hasWebhooks || ServiceAllocation.concerns(call.resource)
+    var attempts: WriteAttempts = WriteAttempts(
+      queue, key: key, callsWebhooks: hasWebhooks || call.resource.storage.webhook != nil, isDryRun: options.isDryRun)
+    defer { attempts.end() }
+    while true {
+      try await attempts.begin()
+      if !readsStore, attempts.mayGuess,
+        let cached = attempts.latest ?? reader.cache.get(key: key, prefix: call.resource.storageKeyPrefix())
+      {
+        do throws(StatusError) {
+          let old = try await reader.converter.served(cached, as: call.resource)
+          // Parses the object once for all steps.
+          _ = reader.cache.readValues.value(of: old)
+          switch try await body(old) {
+          case .unchanged?: break
+          case nil: continue
+          case let written?: return attempts.finish(written)
+          }
+        } catch  where error.code < 500 {
+          // The cached object may be stale, so retry below with the object from the store.
         }
-      } catch  where error.code < 500 {
-        // The cached object may be stale, so retry below with the object from the store.
+      }
+      if let old = try await reader.current(call) {
+        _ = reader.cache.readValues.value(of: old)
+        if let written = try await body(old) { return attempts.finish(written) }
+      } else if let written = try await ifAbsent() {
+        return attempts.finish(written)
       }
     }
-    for _ in 0..<Limits.attempts {
-      guard let old = try await reader.current(call) else { throw call.notFound }
-      _ = reader.cache.readValues.value(of: old)
-      if let written = try await body(old) { return written }
-    }
-    throw .conflict(call.resource.groupResource, name: call.info.name)
   }
 
-  private func alreadyExists(_ name: String, _ write: WriteRequest) async -> StatusError {
-    var error = StatusError.alreadyExists(write.resource.groupResource, name: name)
-    let key = write.resource.storageKey(namespace: write.namespace, name: name)
+  /// Updates an object that must exist.
+  func retryOnConflict(
+    _ call: ResourceCall, _ options: WriteOptions, _ body: (StoredObject) async throws(StatusError) -> WriteResult?
+  ) async throws(StatusError) -> WriteResult {
+    try await retryOnConflict(call, options, body, ifAbsent: { () async throws(StatusError) in throw call.notFound })
+  }
+
+  private func alreadyExists(_ name: String, of resource: ResourceDefinition, namespace: String) async -> StatusError {
+    var error = StatusError.alreadyExists(resource.groupResource, name: name)
+    let key = resource.storageKey(namespace: namespace, name: name)
     // Clients match "object is being deleted" to learn that a later retry can succeed.
-    if let other = try? await reader.stored(at: key, of: write.resource),
+    if let other = try? await reader.stored(at: key, of: resource),
       !other.value["metadata"]["deletionTimestamp"].isNull
     {
       error.message = "object is being deleted: " + error.message
@@ -176,10 +225,10 @@ package final class WritePipeline: Sendable {
   // MARK: The one way to the store
 
   private func run(_ write: WriteRequest, _ state: inout WriteState) async throws(StatusError) -> Outcome {
-    var attempts = 0
+    var steps: ArraySlice<WriteStep> = WriteStep.all
+    var budget: RetryBudget = RetryBudget()
     while true {
-      attempts += 1
-      try await admission.run(attempts == 1 ? WriteStep.all : WriteStep.fromServiceAllocation, write, &state)
+      try await admission.run(steps, write, &state)
       if let replaced = write.replaced {
         if state.isNoOp { return try await refresh(replaced, as: state.object, write) }
         if state.object.isDeletionComplete { return try await finishDeletion(of: replaced, as: state.object, write) }
@@ -199,9 +248,10 @@ package final class WritePipeline: Sendable {
         try await reader.syncCache()
         return .definitionsChanged
       case .taken(let keys):
+        try await budget.spend()
         try await admission.allocator.noteCollision(
-          keys, name: Self.name(write, state), of: write.resource, isLastAttempt: attempts >= Limits.attempts,
-          &state.allocation)
+          keys, name: Self.name(write, state), of: write.resource, &state.allocation)
+        steps = WriteStep.fromServiceAllocation
       }
     }
   }
@@ -226,9 +276,17 @@ package final class WritePipeline: Sendable {
         throw StatusError(
           code: 500, reason: .unknown, message: "resourceVersion should not be set on objects to be created")
       }
-      return try await writer.put(
-        object, of: write.resource, key: key, expected: write.replaced?.revision ?? .zero, write.options,
-        companions: claims + usage)
+      let expected: Revision = write.replaced?.revision ?? .zero
+      do throws(StatusError) {
+        return try await writer.put(
+          object, of: write.resource, key: key, expected: expected, write.options, companions: claims + usage)
+      } catch  where error.code == 413 && write.fields != nil && !object["metadata"]["managedFields"].isEmpty {
+        // As in Kubernetes, the server's own bookkeeping must not make an object too large. Only an apply needs it.
+        var bare: Value = object
+        bare["metadata"].remove("managedFields")
+        return try await writer.put(
+          bare, of: write.resource, key: key, expected: expected, write.options, companions: claims + usage)
+      }
     }
   }
 
