@@ -15,6 +15,7 @@ PATHS = [
     ("early status", r"CustomResourceDefinition\.status\.(acceptedNames\.\w+|conditions)"),
     ("the server itself", r"\.(compiler|git\w+|goVersion|buildDate)"),
     ("the server itself", r"\.\[\+\](watch-cache|poststarthook/(start-system-namespaces|start-kube-apiserver-identity-lease-\S+)) ok"),
+    ("the server itself", r"\.\[\+\]poststarthook/storage-readiness ok"),
     ("wording", r"Table\.columnDefinitions\.\d+\.description"),
     ("managed fields", r"(\w+Review|TokenRequest)\.metadata\.managedFields"),
     ("managed fields", r"DaemonSet\.metadata\.managedFields\..*\.fieldsV1\.f:metadata"),
