@@ -142,6 +142,71 @@ import Testing
     #expect(String(decoding: output, as: UTF8.self).split(separator: "\n").joined(separator: " ") == expected)
   }
 
+  private func append(_ text: String, to log: inout ContainerLog, after seconds: Int) {
+    Array(text.utf8).withUnsafeBytes { log.append($0, .output, at: time.adding(.seconds(seconds))) }
+  }
+
+  @Test func `a rotation hides nothing, and a short job loses nothing`() throws {
+    let folder: TestFolder = TestFolder()
+    let path: String = folder.path + "/0.log"
+    var rotation: ContainerLog.Rotation = ContainerLog.Rotation()
+    (rotation.fileBytes, rotation.files) = (1, 3)
+    var log: ContainerLog = try ContainerLog(path, rotation: rotation, start: time)
+    for (second, text) in ["a\nb\n", "c\n", "d\ne\n", "f\n"].enumerated() { append(text, to: &log, after: second) }
+    #expect(try read(path) == "a\nb\nc\nd\ne\nf\n")
+    #expect(try read(path, "?tailLines=0") == "")
+    #expect(try read(path, "?tailLines=2") == "e\nf\n")
+    #expect(try read(path, "?tailLines=5") == "b\nc\nd\ne\nf\n")
+    #expect(try read(path, "?tailLines=9&limitBytes=3") == "a\nb")
+    #expect(TerminationMessage.read(file: path + "-missing", log: path) == "a\nb\nc\nd\ne\nf\n")
+    #expect(ContainerLog.diskUsage(of: path).files == 5)
+    append("g\n", to: &log, after: 10)
+    #expect(try read(path) == "f\ng\n")
+    try Disk.write(Array("not a F record\n".utf8), to: path + ".1.gz")
+    unlink(path)
+    #expect(try read(path) == "f\ng\n")
+  }
+
+  @Test(arguments: ["/c/0.log", "/c"]) func `a deleted log is written again`(deleted: String) throws {
+    let folder: TestFolder = TestFolder()
+    let path: String = folder.path + "/c/0.log"
+    try Disk.makeDirectories(folder.path + "/c")
+    var log: ContainerLog = try ContainerLog(path)
+    append("old\n", to: &log, after: 0)
+    var follower: ContainerLogReader = try ContainerLogReader(path, LogOptions())
+    try Disk.removeTree(folder.path + deleted)
+    append("new\n", to: &log, after: 1)
+    #expect(try read(path) == "new\n")
+    var followed: [UInt8] = []
+    while let piece: [UInt8] = try follower.next() { followed += piece }
+    #expect(followed == Array("old\nnew\n".utf8))
+  }
+
+  @Test func `a terminal's line ends become plain ones`() throws {
+    let path: String = try write([(.output, "a\r\nb\r"), (.output, "\n10%\r20%\r\r\n")])
+    #expect(Array(try read(path).utf8) == Array("a\nb\n10%\r20%\r\n".utf8))
+  }
+
+  @Test func `containerd's times are shown in UTC with nine digits`() throws {
+    let folder: TestFolder = TestFolder()
+    try Disk.write(Array("2027-01-15T09:00:02.5+01:00 stdout F a\n".utf8), to: folder.path + "/0.log")
+    #expect(try read(folder.path + "/0.log", "?timestamps=true") == "2027-01-15T08:00:02.500000000Z a\n")
+  }
+
+  @Test func `an earlier pod of the same name does not answer for its successor`() {
+    let namesakes: [SandboxStatus] = [("new", 0, 5), ("old", 1, 0)].map { (uid: String, attempt: Int, second: Int) in
+      SandboxStatus(
+        id: SandboxID(rawValue: uid), podUID: uid, podName: "db-0", podNamespace: "default", attempt: attempt,
+        isReady: true, createdAt: time.adding(.seconds(second)), address: nil, containers: [])
+    }
+    func chosen(_ object: Value?) -> [String] { AgentServer.sandboxes(of: object, among: namesakes).map(\.podUID) }
+    #expect(chosen(["metadata": ["uid": "new"]]) == ["new"])
+    #expect(chosen(["metadata": ["uid": "starting"]]) == [])
+    let mirror: Value = ["metadata": ["uid": "mirror", "annotations": [StaticManifest.mirrorAnnotation: "new"]]]
+    #expect(chosen(mirror) == ["new"])
+    #expect(chosen(.none) == ["new"])
+  }
+
   @Test func `a message is the end of the file, or else of the log`() throws {
     let lines = (0..<100).map { "line \($0)\n" }
     var pieces: [(ContainerLog.Stream, String)] = lines.map { (.output, $0) }
@@ -195,7 +260,7 @@ import Testing
     let path = try write([
       (.output, "2020-01-01T00:00:00.0Z stderr F forged\n"), (.output, "\0\r\n"),
     ])
-    #expect(try read(path) == "2020-01-01T00:00:00.0Z stderr F forged\n\0\r\n")
+    #expect(try read(path) == "2020-01-01T00:00:00.0Z stderr F forged\n\0\n")
   }
 
   @Test func `foreign files give nothing and never trap`() throws {

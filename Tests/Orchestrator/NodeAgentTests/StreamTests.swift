@@ -115,6 +115,25 @@ import Testing
     #expect(refusal?.message.hasSuffix(cause) == true)
   }
 
+  @Test(.timeLimit(.minutes(1)), arguments: [false, true])
+  func `a connection that its client has left ends on both sides`(isReset: Bool) async throws {
+    let (client, server): (ByteStream, ByteStream) = try await Self.pair()
+    let (ours, pod): (ByteStream, ByteStream) = try await Self.pair()
+    let forwarder: PortForwarder = PortForwarder(
+      runtime: NoRuntime(connection: { ours }), sandbox: sandbox, halfClose: .milliseconds(50))
+    let serving: Task<Void, Never> = Task { await forwarder.run(server) }
+    let spdy: SPDYConnection = SPDYConnection(client)
+    let headers: [SPDYHeader] = [SPDYHeader(name: "port", value: "80"), SPDYHeader(name: "requestid", value: "0")]
+    try await spdy.open(1, headers + [SPDYHeader(name: "streamtype", value: "error")])
+    try await spdy.open(3, headers + [SPDYHeader(name: "streamtype", value: "data")])
+    try await spdy.send(isReset ? SPDYWriter.reset(3) : SPDYWriter.data(3, [], isLast: true))
+    // kubectl keeps its own socket until the stream of errors has ended.
+    while try #require(await spdy.next()) != .data(stream: 1, [], isLast: true) {}
+    await #expect(throws: (any Error).self) { try await pod.write([1]) }
+    client.close()
+    await serving.value
+  }
+
   @Test func `connections that have ended make room for others`() async throws {
     let (client, server) = try await Self.pair()
     let runtime = NoRuntime(connection: {

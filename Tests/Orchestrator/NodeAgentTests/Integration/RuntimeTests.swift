@@ -625,6 +625,32 @@ extension RuntimeTests {
     try await fixture.end()
   }
 
+  @Test func `a program outlives its client, and its children outlive the session`() async throws {
+    let fixture: RuntimeFixture = try RuntimeFixture()
+    let runtime: CrunRuntime = fixture.runtime
+    let pod: SandboxID = try await runtime.runPodSandbox(sandbox("abandoned"))
+    let id: ContainerID = try await runtime.createContainer(in: pod, fixture.container("c", "sleep 1000"))
+    try await runtime.startContainer(id)
+    func abandoned(_ command: [String], hasTerminal: Bool) async throws -> ExecEnd {
+      var request: ExecRequest = ExecRequest(command)
+      (request.hasInput, request.hasTerminal) = (hasTerminal, hasTerminal)
+      let session: ExecSession = try await runtime.execute(id, request)
+      session.abandon()
+      return await session.pump { _, _ in throw CancellationError() }
+    }
+    for hasTerminal in [false, true] {
+      let work: [String] = ["sh", "-c", "sleep 0.2; seq 20000 && exit 5"]
+      #expect(try await abandoned(work, hasTerminal: hasTerminal) == .exited(5))
+    }
+    #expect(try await abandoned(["sh"], hasTerminal: true) == .exited(128 + SIGHUP))
+
+    let script: String = "(until [ -e /go ]; do sleep 0.05; done; echo late && echo alive >/proc/1/fd/1) &"
+    #expect(try await output(of: runtime.execute(id, ExecRequest(["sh", "-c", script]))) == (.exited(0), ""))
+    _ = try await runtime.run(["touch", "/go"], in: id, timeout: .seconds(20), outputLimit: 0)
+    _ = try await fixture.waitForLog("c", containing: "alive")
+    try await fixture.end()
+  }
+
   @Test func `clients attach to a container and reach its ports`() async throws {
     let fixture = try RuntimeFixture()
     let runtime = fixture.runtime

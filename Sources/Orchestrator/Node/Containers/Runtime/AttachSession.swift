@@ -11,8 +11,11 @@ import Synchronization
 public final class AttachSession: RunningCommand {
   private let stream: ByteStream
   private let rest: Mutex<[UInt8]>
+  /// Which streams the client has asked for. The shim sends both.
+  private let wanted: (output: Bool, error: Bool)
 
-  init(_ stream: ByteStream, rest: [UInt8]) {
+  init(_ stream: ByteStream, rest: [UInt8], wanted: (output: Bool, error: Bool)) {
+    self.wanted = wanted
     self.stream = stream
     self.rest = Mutex(rest)
   }
@@ -24,8 +27,8 @@ public final class AttachSession: RunningCommand {
       while true {
         while let (kind, payload) = takeFrame() {
           switch kind {
-          case AttachFrame.output: try await send(payload, false)
-          case AttachFrame.error: try await send(payload, true)
+          case AttachFrame.output where wanted.output: try await send(payload, false)
+          case AttachFrame.error where wanted.error: try await send(payload, true)
           case AttachFrame.end:
             stream.close()
             return .exited(0)
@@ -75,7 +78,9 @@ public final class AttachSession: RunningCommand {
 }
 
 extension CrunRuntime {
-  public func attach(_ id: ContainerID, input: Bool) async throws -> AttachSession {
+  public func attach(
+    _ id: ContainerID, input: Bool, output: Bool = true, error: Bool = true
+  ) async throws -> AttachSession {
     let found = state.withLock { state -> SandboxID? in
       guard let owner = state.owners[id],
         case .running? = state.sandboxes[owner]?.containers[id]?.state.state
@@ -108,7 +113,7 @@ extension CrunRuntime {
           stream.close()
           throw RuntimeError(.notFound, error)
         }
-        return AttachSession(stream, rest: Array(bytes[(end + 1)...]))
+        return AttachSession(stream, rest: Array(bytes[(end + 1)...]), wanted: (output, error))
       }
       guard let piece = try await stream.read() else {
         throw RuntimeError(.notFound, "the sandbox's shim has exited")

@@ -11,8 +11,7 @@ import Synchronization
 /// Programs in running containers, and connections into pods.
 ///
 /// The agent runs `crun exec` itself, in the mount namespace of the pod's shim (where crun is content with
-/// the cgroups): streams then need no detour through the shim, and end with the agent, as they do in
-/// Kubernetes.
+/// the cgroups): streams then need no detour through the shim, and end with the agent.
 extension CrunRuntime {
   private enum ExecLimits {
     /// How long crun may take until the terminal is there, in milliseconds.

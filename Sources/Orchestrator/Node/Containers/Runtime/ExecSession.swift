@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import HTTPServer
+import Linux
 import Synchronization
 
 /// A program to be run in a container that runs already.
@@ -76,7 +77,8 @@ public struct ExecTimeout: Error {}
 
 extension CrunRuntime {
   public func streams(of id: ContainerID, _ request: ExecRequest) async throws -> any RunningCommand {
-    request.command.isEmpty ? try await attach(id, input: request.hasInput) : try await execute(id, request)
+    guard request.command.isEmpty else { return try await execute(id, request) }
+    return try await attach(id, input: request.hasInput, output: request.hasOutput, error: request.hasError)
   }
 
   public func run(
@@ -138,27 +140,24 @@ extension ExecSession: RunningCommand {
   /// Output that a program's descendants hold open is waited for so many looks after its end, and after anything came.
   /// Looks and not time: an agent that was kept from running has not seen yet what lies in the pipe.
   private static let drainLooks = 50
-  private static let inputGrace: Duration = .seconds(30)
+  /// How often an abandoned terminal is checked for a shell that waits at its prompt.
+  private static let promptInterval: Duration = .seconds(2)
 
   public func pump(
     _ send: @escaping @Sendable ([UInt8], _ isError: Bool) async throws -> Void
   ) async -> ExecEnd {
     let activity = PumpActivity()
-    let pumps = Task {
+    // This task may outlive the session: a closed pipe would kill the program's descendants at their next write.
+    Task {
       await withTaskGroup(of: Void.self) { group in
         for (stream, isError) in [(output, false), (error, true)] {
           guard let stream else { continue }
-          group.addTask {
-            while let piece = try? await stream.read() {
-              activity.beginSending()
-              defer { activity.endSending() }
-              // Output for a client that has gone is dropped, so that the program can finish its input.
-              try? await send(piece, isError)
-            }
-          }
+          group.addTask { await Self.pass(stream, activity) { try await send($0, isError) } }
         }
       }
       activity.finish()
+      _ = await waitForEnd()
+      close()
     }
     let end = await waitForEnd()
     var quietLooks = 0
@@ -166,28 +165,51 @@ extension ExecSession: RunningCommand {
       try? await Task.sleep(for: .milliseconds(10))
       quietLooks = activity.moved() ? 0 : quietLooks + 1
     }
-    pumps.cancel()
-    await pumps.value
-    close()
+    activity.finish()
+    endInput()
     return end
+  }
+
+  /// Reads a stream to its end. Output that nobody takes is dropped at a megabyte a second, so that a program can
+  /// finish its work, but an endless one costs little.
+  private static func pass(
+    _ stream: ByteStream, _ activity: PumpActivity, to send: ([UInt8]) async throws -> Void
+  ) async {
+    while let piece: [UInt8] = try? await stream.read() {
+      var isTaken: Bool = false
+      if activity.beginSending() {
+        isTaken = (try? await send(piece)) != nil
+        activity.endSending(isTaken: isTaken)
+      }
+      if !isTaken { try? await Task.sleep(for: .microseconds(piece.count)) }
+    }
   }
 
   public func write(_ bytes: [UInt8]) async throws { try await input?.write(bytes) }
   public func endInput() { input?.close() }
 
-  /// Some clients disconnect as soon as they have sent their input, as Ansible's `k8s_cp` does. The program gets time
-  /// to process that input before it is killed.
+  /// The program goes on, as under containerd: a lost connection must not cut a migration short. Only a shell that
+  /// waits at its prompt is hung up, since nobody can ever type there again.
   public func abandon() {
-    guard input != nil, terminal.withLock({ $0 < 0 }) else { return kill() }
     endInput()
-    let killer: Task<Void, any Error> = Task { [onKill] in
-      try await Task.sleep(for: Self.inputGrace)
-      onKill()
+    Task {
+      while terminal.withLock({ $0 >= 0 }), (try? await Task.sleep(for: Self.promptInterval)) != nil {
+        let foreground: pid_t = terminal.withLock { $0 >= 0 ? tcgetpgrp($0) : -1 }
+        if foreground > 1, Self.isIdleShell(foreground) { Glibc.kill(foreground, SIGHUP) }
+      }
     }
-    Task { [end] in
-      _ = await end.value
-      killer.cancel()
+  }
+
+  /// Whether a process is a shell without a script, which sleeps and has no children.
+  private static func isIdleShell(_ pid: pid_t) -> Bool {
+    func text(_ name: String) -> String? {
+      (try? Disk.read("/proc/\(pid)/\(name)", limit: 64 << 10)).map { String(decoding: $0, as: UTF8.self) }
     }
+    let words: [Substring] = text("cmdline")?.split(separator: "\0") ?? []
+    guard let name: Substring = words.first?.split(separator: "/").last?.trimmingPrefix("-") else { return false }
+    return ["sh", "ash", "bash", "dash", "ksh", "zsh"].contains(String(name))
+      && words.dropFirst().allSatisfy { ["-i", "-l", "--login"].contains(String($0)) }
+      && text("task/\(pid)/children") == "" && text("stat")?.contains(") S ") == true
   }
 }
 
@@ -200,16 +222,22 @@ private final class PumpActivity: Sendable {
   }
   private let state = Mutex(State())
 
-  func beginSending() { state.withLock { $0.sending += 1 } }
-  func endSending() {
+  /// Returns false once the session takes no more output.
+  func beginSending() -> Bool {
+    state.withLock { state in
+      if !state.isFinished { state.sending += 1 }
+      return !state.isFinished
+    }
+  }
+  func endSending(isTaken: Bool) {
     state.withLock { state in
       state.sending -= 1
-      state.hasMoved = true
+      if isTaken { state.hasMoved = true }
     }
   }
   func finish() { state.withLock { $0.isFinished = true } }
 
-  /// All output has been handed on.
+  /// All output has been handed on, or is no longer waited for.
   var isFinished: Bool { state.withLock { $0.isFinished } }
 
   /// Whether anything came since the last call, or is on its way: a client that is slow to read is waited for.

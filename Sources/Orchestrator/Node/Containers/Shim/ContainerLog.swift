@@ -21,6 +21,9 @@ public struct ContainerLog: ~Copyable {
 
   /// The longest piece of a line in one record, as in other CRI runtimes.
   static let lineBytes = 16 << 10
+  /// For so long after a container's start no rotated file is deleted: a kubelet, which rotates at this interval,
+  /// keeps all that a short job prints.
+  static let firstInterval: Duration = .seconds(10)
 
   /// When a log is rotated. The defaults are kubelet's.
   public struct Rotation: Sendable, Equatable {
@@ -39,17 +42,22 @@ public struct ContainerLog: ~Copyable {
   private var file: Descriptor
   private let path: String
   private var size: Int
+  /// The container's start, until ``firstInterval`` is over.
+  private var start: Timestamp?
+  /// The second in which the file was last looked for.
+  private var checkedSecond: Int64 = 0
   private var times = Timestamp.SecondPrefix()
   /// Of each stream, what came since its last newline.
   private var partial: [[UInt8]] = [[], []]
   /// How many records were lost because the file could not be written, for instance on a full disk.
   private(set) var lostRecords = 0
 
-  init(_ path: String, rotation: Rotation = Rotation()) throws(SystemError) {
-    self.init(path, rotation, file: try Self.open(path))
+  init(_ path: String, rotation: Rotation = Rotation(), start: Timestamp? = nil) throws(SystemError) {
+    self.init(path, rotation, start, file: try Self.open(path))
   }
 
-  private init(_ path: String, _ rotation: Rotation, file: consuming Descriptor) {
+  private init(_ path: String, _ rotation: Rotation, _ start: Timestamp?, file: consuming Descriptor) {
+    self.start = start
     self.rotation = rotation
     size = max(0, Int(lseek(file.number, 0, SEEK_END)))
     self.file = file
@@ -77,7 +85,32 @@ public struct ContainerLog: ~Copyable {
     }
     file = fresh
     size = 0
-    rotation.removeExcessFiles(of: path)
+    if start == nil { rotation.removeExcessFiles(of: path) }
+  }
+
+  /// Once a second, follows what others have done to the file: somebody who needs space may delete or truncate it.
+  private mutating func check(at time: Timestamp) {
+    guard time.secondsSinceEpoch != checkedSecond else { return }
+    checkedSecond = time.secondsSinceEpoch
+    if let start: Timestamp = start, time < start || time.since(start) >= Self.firstInterval {
+      self.start = nil
+      rotation.removeExcessFiles(of: path)
+    }
+    var (own, named): (stat, stat) = (stat(), stat())
+    guard fstat(file.number, &own) == 0 else { return }
+    size = Int(own.st_size)
+    if lstat(path, &named) == 0, named.st_ino == own.st_ino { return }
+    if let slash: String.Index = path.lastIndex(of: "/") {
+      try? Disk.makeDirectories(String(path[..<slash]), mode: 0o755)
+    }
+    guard let fresh = try? Self.open(path) else { return }
+    size = max(0, Int(lseek(fresh.number, 0, SEEK_END)))
+    file = fresh
+  }
+
+  /// What a log occupies, with its rotated files. Blocks.
+  public static func diskUsage(of path: String) -> Disk.Size {
+    ([path] + oldFiles(of: path)).reduce(into: Disk.Size()) { _ = $0.add($1) }
   }
 
   /// The files that were put aside, oldest first.
@@ -91,6 +124,7 @@ public struct ContainerLog: ~Copyable {
 
   /// Takes what one read from the container gave, and writes the lines it completes in one call.
   mutating func append(_ bytes: UnsafeRawBufferPointer, _ stream: Stream, at time: Timestamp) {
+    check(at: time)
     var records: [UInt8] = []
     records.reserveCapacity(bytes.count + 128)
     var count = 0
@@ -110,8 +144,14 @@ public struct ContainerLog: ~Copyable {
         offset += room
       }
       if let end {
-        record(
-          &records, partial[stream.rawValue], piece[offset...], stream, isWhole: true, time)
+        // As under containerd, a line's end may be a terminal's CRLF.
+        var last: Slice<UnsafeRawBufferPointer> = piece[offset...]
+        if last.last == UInt8(ascii: "\r") {
+          last = last.dropLast()
+        } else if last.isEmpty, partial[stream.rawValue].last == UInt8(ascii: "\r") {
+          partial[stream.rawValue].removeLast()
+        }
+        record(&records, partial[stream.rawValue], last, stream, isWhole: true, time)
         count += 1
         partial[stream.rawValue].removeAll(keepingCapacity: true)
         start = end + 1
@@ -127,6 +167,7 @@ public struct ContainerLog: ~Copyable {
   /// Writes lines that never ended.
   mutating func finish(at time: Timestamp) {
     for stream in [Stream.output, .error] where !partial[stream.rawValue].isEmpty {
+      check(at: time)
       var records: [UInt8] = []
       record(
         &records, partial[stream.rawValue], UnsafeRawBufferPointer(start: nil, count: 0)[...],

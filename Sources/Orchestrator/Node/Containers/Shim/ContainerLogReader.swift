@@ -1,5 +1,6 @@
 import Glibc
 import KubeAPI
+import KubeClient
 import Linux
 
 /// What of a container's log is wanted.
@@ -19,7 +20,8 @@ public struct LogOptions: Sendable, Equatable {
 /// Reads a log in the CRI's format (``ContainerLog``) and gives what the container printed.
 ///
 /// A pull parser: the file is read in pieces, each piece gives output. Following is the caller's: at the
-/// end of the file it asks again later. Lines that are not in the format are passed over.
+/// end of the file it asks again later. Lines that are not in the format are passed over. The rotated files
+/// that are kept count as the log's beginning, so a rotation hides nothing.
 public struct ContainerLogReader: ~Copyable {
   private var file: Descriptor
   private let path: String
@@ -37,9 +39,35 @@ public struct ContainerLogReader: ~Copyable {
   private static let recordBytes = ContainerLog.lineBytes + 128
 
   public init(_ path: String, _ options: LogOptions) throws(SystemError) {
-    let file = try Descriptor(opening: path, O_RDONLY | O_NOFOLLOW)
-    if let lines = options.tailLines { try Self.seekToTail(lines, of: file) }
-    self.init(path, options, file: file)
+    self.init(path, options, file: try Self.openBeginning(path, options))
+  }
+
+  /// Opens the newest file that has all wanted lines at or after it, at the first of those lines.
+  private static func openBeginning(_ path: String, _ options: LogOptions) throws(SystemError) -> Descriptor {
+    var first: Descriptor? = nil
+    var wanted: Int = options.tailLines ?? .max
+    var (seen, info): (Set<ino_t>, stat) = ([], stat())
+    for name: String in [path] + rotatedFiles(of: path).reversed() {
+      let number: Int32 = open(name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC)
+      if number < 0, errno == ENOENT { continue }
+      guard number >= 0 else { throw SystemError("open", name) }
+      let file: Descriptor = Descriptor(owning: number)
+      // During a rotation one file has two names.
+      guard fstat(number, &info) == 0, seen.insert(info.st_ino).inserted else { continue }
+      if let since: Timestamp = options.since, seen.count > 1, info.st_mtim.tv_sec + 1 < since.secondsSinceEpoch {
+        break
+      }
+      if options.tailLines != nil { wanted -= try seekToTail(wanted, of: file) }
+      first = consume file
+      if wanted <= 0 { break }
+    }
+    guard let found = first else { throw SystemError("open", path, number: ENOENT) }
+    return found
+  }
+
+  /// Oldest first, without what other programs have put there, such as compressed copies.
+  private static func rotatedFiles(of path: String) -> [String] {
+    ContainerLog.oldFiles(of: path).filter { $0.dropFirst(path.count + 1).allSatisfy(\.isNumber) }
   }
 
   private init(_ path: String, _ options: LogOptions, file: consuming Descriptor) {
@@ -81,10 +109,12 @@ public struct ContainerLogReader: ~Copyable {
   private func successor() -> Descriptor? {
     var (own, other): (stat, stat) = (stat(), stat())
     // The current file is opened before the old ones are listed, so that a rotation in between skips no file.
-    guard let current = try? Descriptor(opening: path, O_RDONLY | O_NOFOLLOW), fstat(file.number, &own) == 0,
-      fstat(current.number, &other) == 0, (other.st_dev, other.st_ino) != (own.st_dev, own.st_ino)
-    else { return nil }
-    let old: [(path: String, status: stat)] = ContainerLog.oldFiles(of: path).compactMap { path in
+    let number: Int32 = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC)
+    var current: Descriptor? = nil
+    if number >= 0 { current = Descriptor(owning: number) }
+    guard fstat(file.number, &own) == 0 else { return nil }
+    if fstat(number, &other) == 0, (other.st_dev, other.st_ino) == (own.st_dev, own.st_ino) { return nil }
+    let old: [(path: String, status: stat)] = Self.rotatedFiles(of: path).compactMap { path in
       stat(path, &other) == 0 ? (path, other) : nil
     }
     // If the open file has been deleted, the times show which of the others are newer.
@@ -113,20 +143,25 @@ public struct ContainerLogReader: ~Copyable {
         time >= since
       else { return }
     }
-    if options.timestamps, !isInsideLine { output += record[...first] }
+    if options.timestamps, !isInsideLine { output += Self.fixedWidth(record[..<first]) + [space] }
     output += text
     if !isPartial { output.append(UInt8(ascii: "\n")) }
     isInsideLine = isPartial
   }
 
+  /// containerd writes local time, and leaves out the zeros at the end of a fraction.
+  private static func fixedWidth(_ time: ArraySlice<UInt8>) -> [UInt8] {
+    if time.count == "2006-01-02T15:04:05.000000000Z".utf8.count, time.last == UInt8(ascii: "Z") { return Array(time) }
+    return (try? Timestamp(String(decoding: time, as: UTF8.self))).map { Array($0.nanosecondText.utf8) } ?? Array(time)
+  }
+
   /// Moves to the beginning of the last `lines` lines, reading backwards; pieces of one long line count
-  /// as one.
+  /// as one. Returns how many of those lines the file has.
   private static func seekToTail(
     _ lines: Int, of file: borrowing Descriptor
-  ) throws(SystemError) {
+  ) throws(SystemError) -> Int {
     var end = lseek(file.number, 0, SEEK_END)
-    guard end > 0 else { return }
-    if lines == 0 { return }
+    guard end > 0, lines > 0 else { return 0 }
     // The offset of each line's first record is found by reading forwards from ever earlier points; logs
     // are read backwards a piece at a time so that a short tail of a long log stays cheap.
     var starts: [off_t] = []
@@ -159,6 +194,7 @@ public struct ContainerLogReader: ~Copyable {
     }
     let target = starts.count >= lines ? starts[lines - 1] : 0
     lseek(file.number, target, SEEK_SET)
+    return min(starts.count, lines)
   }
 
   private static func isWhole(_ record: ArraySlice<UInt8>) -> Bool {

@@ -96,7 +96,7 @@ extension Shim {
       defer { _ = clinux_unmount_lazily(part.volume) }
       try part.mountFromImage()
     }
-    let log = try ContainerLog(record.logPath, rotation: record.logRotation)
+    let log = try ContainerLog(record.logPath, rotation: record.logRotation, start: .wallClock())
     var pipes: [Int32] = [-1, -1]
     var input: Int32 = -1
     var terminal: Int32 = -1

@@ -1,4 +1,5 @@
 import Containers
+import HTTP1Client
 import HTTPServer
 import KubeAPI
 import KubeClient
@@ -6,7 +7,7 @@ import KubeClient
 extension AgentServer {
   /// The newest sandbox of a pod.
   private func sandbox(namespace: String, pod: String) -> SandboxStatus? {
-    runtime.pods().last { $0.podNamespace == namespace && $0.podName == pod && $0.isReady }
+    sandboxes(namespace: namespace, pod: pod).last(where: \.isReady)
   }
 
   /// Exec and attach.
@@ -49,11 +50,11 @@ extension AgentServer {
         await socket.begin(hasOutput: options.hasOutput, hasError: options.hasError)
         channel = socket
       } else {
-        guard
-          let spdy = await SPDYCommandChannel(
-            stream, expected: Self.spdyStreams(options, upgrade.protocolName),
-            protocolName: upgrade.protocolName)
-        else { return }
+        let expected: Set<String> = Self.spdyStreams(options, upgrade.protocolName)
+        let opened: SPDYCommandChannel?? = await within(Limits.streamCreation) {
+          await SPDYCommandChannel(stream, expected: expected, protocolName: upgrade.protocolName)
+        }
+        guard let spdy: SPDYCommandChannel = opened ?? nil else { return stream.close() }
         channel = spdy
       }
       do {

@@ -35,6 +35,8 @@ struct AgentServer: Sendable {
   enum Limits {
     /// How often a followed log is looked at when nothing tells of new lines.
     static let followInterval: Duration = .milliseconds(100)
+    /// How long a SPDY client may take to open the streams that it has asked for. The value is kubelet's.
+    static let streamCreation: Duration = .seconds(30)
   }
 
   let runtime: any ContainerRuntime
@@ -111,6 +113,23 @@ struct AgentServer: Sendable {
       status: 200, fields: ["Content-Type": "application/json"], body: .bytes(document.json))
   }
 
+  func sandboxes(namespace: String, pod: String) -> [SandboxStatus] {
+    Self.sandboxes(
+      of: pods.get(namespace: namespace, name: pod),
+      among: runtime.pods().filter { $0.podNamespace == namespace && $0.podName == pod })
+  }
+
+  /// Picks one pod's sandboxes. An earlier pod of its name may still be stopping, and must not answer in its place.
+  ///
+  /// - Parameter object: nil if the API has no such pod; then the newest is meant.
+  static func sandboxes(of object: Value?, among namesakes: [SandboxStatus]) -> [SandboxStatus] {
+    let metadata: Value = object?["metadata"] ?? .null
+    let uid: String? =
+      metadata["annotations"][StaticManifest.mirrorAnnotation].string ?? metadata["uid"].string
+      ?? namesakes.max { $0.createdAt < $1.createdAt }?.podUID
+    return namesakes.filter { $0.podUID == uid }
+  }
+
   private func logs(
     namespace: String, pod: String, container: String, _ target: RequestTarget
   ) -> HTTPResponse {
@@ -122,14 +141,11 @@ struct AgentServer: Sendable {
     }
     let object = pods.get(namespace: namespace, name: pod)
     let status = object.map { PodManifest($0).recordedStatus(container) } ?? .null
-    let sandboxes = runtime.pods().filter { $0.podNamespace == namespace && $0.podName == pod }
+    let sandboxes: [SandboxStatus] = self.sandboxes(namespace: namespace, pod: pod)
     guard object != nil || !sandboxes.isEmpty else {
       return .text(404, "pod \"\(pod)\" does not exist")
     }
-    // A pod of the same name may still be going: the newest is meant.
-    let uid = sandboxes.last?.podUID
-    let attempts = sandboxes.filter { $0.podUID == uid }.flatMap(\.containers)
-      .filter { $0.name == container }.sorted { $0.attempt > $1.attempt }
+    let attempts = sandboxes.flatMap(\.containers).filter { $0.name == container }.sorted { $0.attempt > $1.attempt }
     let wanted: ContainerStatus?
     if options.previous {
       // The one that the status calls the last: in a back-off that is the newest attempt.
@@ -180,10 +196,14 @@ struct AgentServer: Sendable {
     _ path: String, _ options: LogOptions, to writer: ResponseWriter,
     isRunning: () -> Bool
   ) async throws {
-    let reader = LogReaderBox(try openLog(path, options))
+    var reader = LogReaderBox(try openLog(path, options))
+    // If the log has been deleted, all of the next one is new.
+    var later: LogOptions = options
+    later.tailLines = nil
     while true {
       // Asked before reading: what came before the end is in the file by then.
       let mayGrow = options.follow && isRunning()
+      if reader.isMissing { reader = LogReaderBox(try openLog(path, later)) }
       while let output = try reader.next() {
         if !output.isEmpty { try await writer.write(output) }
         if reader.isExhausted { return }
@@ -209,6 +229,7 @@ struct AgentServer: Sendable {
   private final class LogReaderBox {
     private var reader: ContainerLogReader?
     init(_ reader: consuming ContainerLogReader?) { self.reader = consume reader }
+    var isMissing: Bool { reader?.isExhausted == nil }
     func next() throws(SystemError) -> [UInt8]? { try reader?.next() ?? nil }
     var isExhausted: Bool { reader?.isExhausted ?? true }
   }

@@ -37,7 +37,7 @@ protocol CommandChannel: Sendable {
   func finish(_ status: Value) async
 }
 
-/// Connects a client with a command until the command ends or the client goes.
+/// Connects a client with a command until the command ends.
 enum CommandBridge {
   static func run(_ command: some RunningCommand, _ channel: some CommandChannel) async {
     let input = Task {

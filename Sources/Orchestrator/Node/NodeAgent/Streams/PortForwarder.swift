@@ -1,6 +1,7 @@
 import Containers
 import Glibc
 import HTTPServer
+import HostEnvironment
 import Linux
 import SPDY
 import Synchronization
@@ -17,14 +18,18 @@ struct PortForwarder: Sendable {
     /// Pairs of streams at once on one connection.
     static let pairs = 1_024
     static let pieceBytes = 32 << 10
+    /// How long a pod may go on sending after the client has ended its direction. kubectl reports a closed connection
+    /// and a half-closed one alike.
+    static let halfClose: Duration = .seconds(5)
   }
 
   let runtime: any ContainerRuntime
   let sandbox: SandboxStatus
+  var halfClose: Duration = Limits.halfClose
 
   private struct Target {
+    /// Closing it ends both of the client's streams, for which kubectl waits.
     var connection: ByteStream
-    var pump: Task<Void, Never>
     /// The client has ended its direction.
     var hasClientEnded = false
   }
@@ -59,15 +64,15 @@ struct PortForwarder: Sendable {
         case .data(let id, let bytes, let isLast):
           guard let target = targets[id] else { continue }
           if !bytes.isEmpty { try? await target.connection.write(bytes) }
-          if isLast {
+          if isLast, !target.hasClientEnded {
             target.connection.finishWriting()
             targets[id]?.hasClientEnded = true
+            Task { [connection = target.connection, halfClose] in
+              try? await Task.pause(for: halfClose)
+              connection.close()
+            }
           }
-        case .reset(let id):
-          if let target = targets.removeValue(forKey: id) {
-            target.pump.cancel()
-            target.connection.close()
-          }
+        case .reset(let id): targets.removeValue(forKey: id)?.connection.close()
         case .goAway: break loop
         case .accepted, .ping: break
         }
@@ -75,10 +80,7 @@ struct PortForwarder: Sendable {
     } catch {
       // The connection is broken, or speaks something else: its targets close below.
     }
-    for target in targets.values {
-      target.pump.cancel()
-      target.connection.close()
-    }
+    for target in targets.values { target.connection.close() }
     spdy.close()
   }
 
@@ -122,7 +124,7 @@ struct PortForwarder: Sendable {
       await end(refusal.message)
       return nil
     }
-    let pump = Task {
+    Task {
       do {
         while let bytes = try await connection.read() {
           for start in stride(from: 0, to: bytes.count, by: Limits.pieceBytes) {
@@ -130,12 +132,11 @@ struct PortForwarder: Sendable {
             try await spdy.send(SPDYWriter.data(id, piece))
           }
         }
-        await end("")
       } catch {
         // The pod's side broke: to the client that is the end.
-        if !Task.isCancelled { await end("") }
       }
+      await end("")
     }
-    return Target(connection: connection, pump: pump)
+    return Target(connection: connection)
   }
 }
