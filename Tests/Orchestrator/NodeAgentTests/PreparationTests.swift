@@ -101,6 +101,25 @@ import VolumeMounts
     #expect(isThere && info.st_mode & 0o7777 == 0o777)
   }
 
+  @Test func `a late key replaces no subPath and no mount point, and the others are updated`() throws {
+    let volume: String = NSTemporaryDirectory() + "martlet-volume-\(UUID().uuidString)"
+    defer { try? Disk.removeTree(volume) }
+    func publish(_ text: String, as keys: [String]) throws -> String? {
+      var files: PodVolumes.Files = PodVolumes.Files()
+      for key in keys { try files.add(key, Array(text.utf8), 0o644) }
+      try PodVolumes(paths: PodPaths(root: volume), api: ScriptedAPI([:])).publish(files, to: volume, group: nil)
+      return Disk.target(ofLink: volume + "/..data")
+    }
+    _ = try publish("old", as: ["password"])
+    _ = try VolumePart(volume: volume, path: "part", place: "").open()
+    try Disk.write([], to: volume + "/point")
+    let version: String? = try publish("new", as: ["password", "part", "point"])
+    #expect(Disk.readLine(volume + "/password") == "new")
+    #expect(Disk.kind(volume + "/part") == .directory && Disk.kind(volume + "/point") == .file)
+    // Another switch would make programs that watch the volume reload for nothing.
+    #expect(try publish("new", as: ["password", "part", "point"]) == version)
+  }
+
   @Test func `a subPath never leaves its volume, whatever links lie there`() throws {
     let volume = NSTemporaryDirectory() + "martlet-volume-\(UUID().uuidString)"
     try Disk.makeDirectories(volume + "/inner", mode: 0o755)
@@ -157,6 +176,21 @@ import VolumeMounts
     chmod(place + "/volume/inner/file", 0o600)
     try VolumeGroup(group: getgid(), trustsRoot: true).own(place + "/volume")
     #expect(mode("/volume/inner/file") == 0o600)
+
+    // Only root may give files to any group.
+    let group: gid_t = geteuid() == 0 ? 4_321 : getgid()
+    try VolumeGroup(group: group, trustsRoot: false).own(place + "/volume")
+    var (link, target): (stat, stat) = (stat(), stat())
+    try #require(lstat(place + "/volume/link", &link) == 0 && lstat(place + "/outside", &target) == 0)
+    #expect(link.st_gid == group && target.st_gid == getgid())
+  }
+
+  @Test func `a slow change of the group is reported while it lasts`() async throws {
+    let warned: DispatchSemaphore = DispatchSemaphore(value: 0)
+    let wasWarned: Bool = try await VolumeGroup.warningIfSlow(
+      volume: "data", after: .milliseconds(1), warn: { if $0.contains("\"data\"") { warned.signal() } },
+      { warned.wait(timeout: .now() + 20) == .success })
+    #expect(wasWarned)
   }
 
   @Test func `a volume of files is no block device`() {

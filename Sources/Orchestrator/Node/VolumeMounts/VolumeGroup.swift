@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import HostEnvironment
 import Linux
 
 /// Gives all that lies in a volume to the group that a pod names (`fsGroup`).
@@ -19,6 +20,22 @@ public struct VolumeGroup: Sendable {
 
   /// kubelet's reason for the event that ``own(_:isInUse:)`` asks for.
   public static let inUseReason: String = "AlreadyMountedVolume"
+
+  /// kubelet's reason for the event that ``warningIfSlow(volume:after:warn:_:)`` asks for.
+  public static let slowReason: String = "VolumePermissionChangeInProgress"
+
+  /// Runs `work` on a thread. Millions of files take minutes, so `warn` gets the reason why the pod waits.
+  public static func warningIfSlow<Outcome: Sendable>(
+    volume: String, after delay: Duration = .seconds(30), warn: @escaping @Sendable (String) -> Void,
+    _ work: @escaping @Sendable () throws -> Outcome
+  ) async throws -> Outcome {
+    let reporter: Task<Void, any Error> = Task {
+      try await Task.pause(for: delay)
+      warn("fsGroup is still being applied to volume \"\(volume)\"; consider fsGroupChangePolicy: OnRootMismatch")
+    }
+    defer { reporter.cancel() }
+    return try await Disk.onThread(work)
+  }
 
   /// Leaves a `local` volume alone while another pod uses it: a database refuses a key file that its group may read.
   ///
@@ -51,8 +68,12 @@ public struct VolumeGroup: Sendable {
         guard number >= 0 else { continue }
         let inner = Descriptor(owning: number)
         var info = stat()
-        guard fstat(inner.number, &info) == 0, info.st_mode & S_IFMT != S_IFLNK else { continue }
-        own(inner, info, level: level + 1)
+        guard fstat(inner.number, &info) == 0 else { continue }
+        if info.st_mode & S_IFMT == S_IFLNK {
+          fchownat(file.number, name, uid_t.max, group, AT_SYMLINK_NOFOLLOW)
+        } else {
+          own(inner, info, level: level + 1)
+        }
       }
     }
     chown(place, uid_t.max, group)

@@ -5,6 +5,17 @@ import PluginRPC
 
 /// Grows a file system after the driver's resizer, or the owner of a local device, has grown the volume under it.
 extension VolumeManager {
+  /// Reports a larger capacity of a `local` directory or raw device in its claim.
+  ///
+  /// - Parameter isNew: whether the pod is only now getting the volume.
+  public func confirmSize(of persistentVolume: Value, pod: Value, volume: Value, isNew: Bool) async {
+    guard let request = MountRequest(pod: pod, volume: volume, persistentVolume: persistentVolume, isDevice: true)
+    else { return }
+    let mount: Mount = Mount(MountRecord(request, root: root))
+    (mount.isStandIn, mount.pod, mount.record.isReady) = (true, pod, !isNew)
+    await expand(mount, request)
+  }
+
   /// A failure is an event: the pod can use the volume at its old size.
   func expand(_ mount: Mount, _ request: MountRequest) async {
     // A read-only volume can't grow, which is reported once, at its mount.
@@ -37,6 +48,7 @@ extension VolumeManager {
     @Sendable () async throws -> Void
   )? {
     let record: MountRecord = mount.record
+    if mount.isStandIn { return { @Sendable in } }
     if record.isLocal { return { try await DeviceMount(request: request, target: record.target).grow() } }
     let driver: CSIDriver = try driver(of: mount)
     let features = try await driver.features()

@@ -59,7 +59,8 @@ extension VolumeManager {
         throw MountError("NodePublishVolume succeeded, but \(record.target) does not exist on the node")
       }
       guard let group = request.fsGroup, request.changesOwner(policy), !features.contains(.mountGroup) else { return }
-      try await Disk.onThread { try VolumeGroup(group: group, trustsRoot: request.trustsRootOwner).own(record.target) }
+      let owner: VolumeGroup = VolumeGroup(group: group, trustsRoot: request.trustsRootOwner)
+      try await changeGroup(mount) { try owner.own(record.target) }
     }
   }
 

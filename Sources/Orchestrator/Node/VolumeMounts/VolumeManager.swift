@@ -50,6 +50,8 @@ public actor VolumeManager {
     var isLeaving: Bool = false
     /// Whether the target was a mount point when it became ready. A driver may also just fill a directory.
     var wasMounted: Bool = false
+    /// Whether this only stands for a `local` directory or raw device, which pods use without a mount of the manager.
+    var isStandIn: Bool = false
     var isMeasuring: Bool = false
     var exceedsAttachmentLimit: Bool = false
     /// Whether the driver has said that it can't expand the volume while it is in use. The next mount tries again.
@@ -66,7 +68,7 @@ public actor VolumeManager {
   }
 
   let nodeName: String
-  private let root: String
+  let root: String
   private let records: String
   let resolve: @Sendable (String) -> String
   let client: APIClient
@@ -254,7 +256,7 @@ public actor VolumeManager {
           guard let group = request.fsGroup, !request.isReadOnly else { return }
           let owner: VolumeGroup = VolumeGroup(group: group, trustsRoot: request.trustsRootOwner)
           let isInUse: Bool = others(mount).contains { MountTable.isMountPoint($0.target) }
-          guard let warning = try await Disk.onThread({ try owner.own(target, isInUse: isInUse) }) else { return }
+          guard let warning = try await changeGroup(mount, { try owner.own(target, isInUse: isInUse) }) else { return }
           return record(.warning, VolumeGroup.inUseReason, warning, about: mount)
         }
         mount.wait = Task { try await NFSMount.mount(request, target: target) }
@@ -311,7 +313,7 @@ public actor VolumeManager {
 
   /// Measures a volume's usage. The call may never return, so it runs outside the mount's task, and one at a time.
   func measure(_ mount: Mount) {
-    guard !mount.isMeasuring else { return }
+    guard !mount.isMeasuring, !mount.isStandIn else { return }
     mount.isMeasuring = true
     Task { [record = mount.record] in
       let usage =
@@ -333,6 +335,15 @@ public actor VolumeManager {
       try Disk.makeDirectories(records, mode: 0o700, isDurable: true)
       try Disk.write(bytes, to: file)
     }
+  }
+
+  func changeGroup<Outcome: Sendable>(_ mount: Mount, _ work: @escaping @Sendable () throws -> Outcome) async throws
+    -> Outcome
+  {
+    let pod: Value = ["apiVersion": "v1", "kind": "Pod", "metadata": mount.pod["metadata"]]
+    return try await VolumeGroup.warningIfSlow(
+      volume: mount.record.name,
+      warn: { [events] in events.record(pod, .warning, reason: VolumeGroup.slowReason, message: $0) }, work)
   }
 
   func pause(_ mount: Mount, for time: Duration) async {

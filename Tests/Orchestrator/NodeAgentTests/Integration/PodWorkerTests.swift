@@ -760,7 +760,7 @@ extension PodWorkerTests {
       // Its source gone, a volume keeps what it has.
       api.state.withLock { $0.configMaps = [:] }
       api.state.withLock { $0.changed }?()
-      try await Task.sleep(for: .milliseconds(100))
+      try await wait("a warning") { api.messages.contains { $0.hasSuffix("configmap \"settings\" not found") } }
       #expect(text("a") == "2")
       await worker.markGone()
       try await wait("its event") { api.events.contains("Killing") }

@@ -8,7 +8,7 @@ import HostEnvironment
 /// decides what follows.
 extension PodWorker {
   enum Work: Hashable {
-    case publication, volumes, volumeRefresh, resize, storage, imageLookup
+    case publication, volumes, volumeRefresh, resize, storage, imageLookup, claimSizes
     /// The image and the variables of the container with this name.
     case fetch(String)
     case postStart(ContainerID)
@@ -46,7 +46,7 @@ extension PodWorker {
         case .fetch(let name): starts[name] != nil
         case .postStart(let id): actions.contains { if case .runPostStart(id, _) = $0 { true } else { false } }
         case .volumes: actions.contains(.prepareVolumes)
-        case .volumeRefresh, .resize, .imageLookup: !pod.isDeleted
+        case .volumeRefresh, .resize, .imageLookup, .claimSizes: !pod.isDeleted
         case .publication: !isGone
         case .storage: true
         }

@@ -61,6 +61,8 @@ actor PodWorker {
     static let tokenRetry: Duration = .seconds(10)
     /// How often is looked at what a pod has written, where there is a limit to it.
     static let storageInterval: Duration = .seconds(10)
+    /// How often the claims of `local` directories and raw devices are checked for an expansion.
+    static let claimInterval: Duration = .seconds(10)
     /// How often a node that has no room for a resize is asked again.
     static let resizeInterval: Duration = .seconds(10)
   }
@@ -88,6 +90,7 @@ actor PodWorker {
   /// The starts that are under way, by container name.
   var starts: [String: Start] = [:]
   var nextImageLookup: MonotonicTime?
+  var nextClaimCheck: MonotonicTime?
   /// What the node was last asked to grant, and when that ended.
   var lastResizeRequest: (asked: PodAllocation, end: MonotonicTime)?
   /// The images of `image` volumes, by volume name: all containers see the same files, even if the tag moves.
@@ -286,7 +289,9 @@ actor PodWorker {
       await releaseMountsIfEnded()
       let folderRetry: Timestamp? = await syncKubeletFolder()
       await removeScratchSpaceIfEnded()
-      let checks: [Timestamp?] = [await refreshVolumes(), await checkStorage(), await lookForMissingImages()]
+      let checks: [Timestamp?] = [
+        await refreshVolumes(), await checkStorage(), await lookForMissingImages(), await checkClaimSizes(),
+      ]
       for case let due? in checks + [folderRetry, resizeCheck] {
         wakeAt = min(wakeAt ?? due, due)
       }

@@ -29,27 +29,27 @@ extension PodVolumes {
       if group != nil, chmod(target, file.mode | 0o440) != 0 { throw SystemError("chmod", target) }
     }
     try Disk.makeDirectories(directory, mode: 0o755)
-    let names: Set<String> = files.topNames
-    for name in names where Disk.target(ofLink: "\(volume)/\(name)") != "..data/\(name)" {
-      unlink("\(volume)/\(name)")
-      guard symlink("..data/\(name)", "\(volume)/\(name)") == 0 else {
-        throw SystemError("link", name)
-      }
-    }
     let link = volume + "/..data_tmp"
     unlink(link)
     guard symlink(version, link) == 0, rename(link, volume + "/..data") == 0 else {
       throw SystemError("switch", volume)
     }
     isPublished = true
-    guard let before else { return }
-    for name in Self.publishedNames(in: volume).subtracting(names) { unlink("\(volume)/\(name)") }
-    if before.hasPrefix(".."), before.parentPath == nil {
-      try? Disk.removeTree("\(volume)/\(before)")
+    defer {
+      if let before, before.hasPrefix(".."), before.parentPath == nil { try? Disk.removeTree("\(volume)/\(before)") }
+    }
+    // The names come after the switch, so that no reader finds a link that leads nowhere.
+    let (names, shown): (Set<String>, Set<String>) = (files.topNames, Self.publishedNames(in: volume))
+    for name in shown.subtracting(names) { unlink("\(volume)/\(name)") }
+    for name in names.subtracting(shown) {
+      guard symlink("..data/\(name)", "\(volume)/\(name)") == 0 || errno == EEXIST else {
+        throw SystemError("link", name)
+      }
     }
   }
 
-  /// The volume's other entries are mount points of the runtime. Removing one would unmount a container's file.
+  /// The volume's other entries are mount points, and directories made for a `subPath`. They stay, even if they hide a
+  /// key: removing one would unmount a container's file.
   private static func publishedNames(in volume: String) -> Set<String> {
     Set(Disk.names(in: volume).filter { Disk.target(ofLink: "\(volume)/\($0)") == "..data/\($0)" })
   }
@@ -58,7 +58,7 @@ extension PodVolumes {
   private func isShown(_ files: Files, by volume: String) -> Bool {
     guard Disk.kind(volume + "/..data") != nil else { return false }
     let shown = Self.publishedNames(in: volume)
-    guard shown == files.topNames else { return false }
+    guard shown.isSubset(of: files.topNames), files.topNames.isSubset(of: Disk.names(in: volume)) else { return false }
     return Self.count(volume + "/..data/") == files.byPath.count
       && files.byPath.allSatisfy { path, file in
         (try? Disk.read("\(volume)/..data/\(path)")) == file.content

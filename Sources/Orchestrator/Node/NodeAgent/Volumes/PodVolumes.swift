@@ -26,6 +26,7 @@ struct PodVolumes: Sendable {
   let tokens = TokenCache()
   let secrets: SecretContent = SecretContent()
   let localEntries: LocalEntries = LocalEntries()
+  let resizable: ResizableVolumes = ResizableVolumes()
   let groups: AnnotatedGroups = AnnotatedGroups()
   /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
   let pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String?
@@ -107,6 +108,9 @@ struct PodVolumes: Sendable {
         try await prepare(pod, name, source.key, source.value)
       } catch {
         retry = Limits.retry
+        // An API server that is away is no news about this volume.
+        guard error is PreparationError || error is SystemError, !Task.isCancelled else { continue }
+        warn(pod, "FailedMount", "MountVolume.SetUp failed for volume \"\(name)\" : \(error)")
       }
     }
     return [tokens.timeToRenewal, retry].compactMap(\.self).min()
@@ -259,11 +263,10 @@ struct PodVolumes: Sendable {
         let policy = pod.object["spec"]["securityContext"]["fsGroupChangePolicy"].string
         let owner = VolumeGroup(group: group, trustsRoot: policy == "OnRootMismatch")
         // Whoever has a million files there must not hold up the agent's lease.
-        let warning: String? = try await Disk.onThread { try owner.own(local, isInUse: isInUse(local, besides: pod)) }
-        if let warning {
-          api.announce(
-            .init(isWarning: true, reason: VolumeGroup.inUseReason, message: warning, container: ""), about: pod)
-        }
+        let warning: String? = try await VolumeGroup.warningIfSlow(
+          volume: name, warn: { warn(pod, VolumeGroup.slowReason, $0) },
+          { try owner.own(local, isInUse: isInUse(local, besides: pod)) })
+        if let warning { warn(pod, VolumeGroup.inUseReason, warning) }
       }
     } else {
       throw PreparationError("this node can mount only csi, nfs, hostPath and local PersistentVolumes")
@@ -274,6 +277,11 @@ struct PodVolumes: Sendable {
     localEntries.byVolume.withLock {
       $0[name] = .init(kind: source["volumeMode"] == "Block" ? .device : .local, name: own, source: path)
     }
+    await followSize(of: volume, as: name, pod)
+  }
+
+  private func warn(_ pod: PodManifest, _ reason: String, _ message: String) {
+    api.announce(.init(isWarning: true, reason: reason, message: message, container: ""), about: pod)
   }
 
   /// Whether a volume of another running pod leads to this directory.
