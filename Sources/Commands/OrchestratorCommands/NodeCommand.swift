@@ -83,7 +83,7 @@ struct NodeCommand: AsyncParsableCommand {
 
   @OptionGroup var registries: RegistryFlags
 
-  @Option(help: "Disk usage in percent above which unused images are removed.")
+  @Option(help: "Disk usage in percent from which unused images are removed.")
   var imageGcHighThreshold = 85
 
   @Option(help: "Disk usage in percent at which image garbage collection stops.")
@@ -244,6 +244,7 @@ struct NodeCommand: AsyncParsableCommand {
     settings.longestRestartDelay = periods.restart
     settings.verifiesPullCredentials = containers.imagePullCredentialsVerificationPolicy != .never
     settings.rootDirectory = try KubeletDirectory(claiming: node.rootDirectory(), dataDirectory: directory, logger: log)
+    runtimeSettings.registries.credentialDirectory = settings.kubeletDirectory
     settings.currentTLS = { try? credentials.tls() }
     settings.secondAddress = secondAddress(podCIDRs: cni == nil ? podCIDRs : services)
     settings.podCIDRs = podCIDRs

@@ -65,11 +65,45 @@ struct RegistryTests {
     }
     #expect(RegistryCredential.all(in: found, for: "docker.io/library/x").map(\.password) == ["a:b"])
     #expect(users("r.io/team/x") == ["t", "u"])
-    #expect(users("r.io/teams/x") == ["u"])
+    #expect(users("r.io/teams/x") == ["t", "u"])
     #expect(users("other.io/x") == [])
     #expect(users("one.azure.io/x") == ["z"])
     #expect(users("two.one.azure.io/x") == [])
     #expect(RegistryCredential.read(["data": [".dockerconfigjson": "e30="]]).isEmpty)
+  }
+
+  @Test(arguments: [
+    ("r.io/shop", true), ("r.io/shop-eu/", true), ("r.io/shop-eu/web/", true), ("https://r.io/v2/shop-eu", true),
+    ("r.io/v1/shop", true), ("r.io/", true), ("r.io/shop/", false), ("r.io/v2/other", false), ("r.io:5000", false),
+  ])
+  func `a key covers the repositories that begin with it`(key: String, isCovered: Bool) {
+    #expect(RegistryCredential.matches(RegistryCredential.place(key), "r.io/shop-eu/web") == isCovered)
+  }
+
+  @Test(arguments: [
+    (#"{"Auths":{"r.io":{"UserName":"ann","PASSWORD":"x"}}}"#, "ann:x"),
+    (#"{"auths":{"r.io":{"auth":"YW5uOng"}}}"#, "ann:x"), (#"{"auths":{"r.io":{"Auth":"YW5u\nOnh5eg\n"}}}"#, "ann:xyz"),
+    (#"{"auths":{"r.io":{"username":"token"}}}"#, "token:"), (#"{"auths":{"r.io":{}}}"#, ""),
+  ])
+  func `secrets are read as Go reads them`(document: String, expected: String) {
+    let secret: Value = ["data": [".dockerconfigjson": Value(Base64.encode(document.utf8))]]
+    #expect(RegistryCredential.read(secret).map { "\($0.user):\($0.password)" }.joined() == expected)
+  }
+
+  @Test func `the kubelet directory's passwords come after the pod's`() throws {
+    let folder: TestFolder = TestFolder()
+    var settings: RegistrySettings = RegistrySettings()
+    settings.credentialDirectory = folder.path
+    func users() throws -> [String] {
+      let own: RegistryCredential = RegistryCredential(place: "r.io", user: "pod", password: "p")
+      return try settings.endpoints(for: "r.io/shop/web", secrets: [own]).flatMap(\.credentials).map(\.user)
+    }
+    #expect(try users() == ["pod"])
+    try Disk.write(Array(#"{"r.io":{"username":"older"}}"#.utf8), to: folder.path + "/.dockercfg")
+    #expect(try users() == ["pod", "older"])
+    let document: String = #"{"auths":{"r.io/shop":{"username":"node"},"other.io":{"username":"other"}}}"#
+    try Disk.write(Array(document.utf8), to: folder.path + "/config.json")
+    #expect(try users() == ["pod", "node"])
   }
 
   @Test("A disk that is nearly full loses the images that were unused longest")
@@ -88,7 +122,11 @@ struct RegistryTests {
         now: Timestamp(secondsSinceEpoch: 1_000)
       ).map { String($0.hex.prefix(1)) }
     }
-    #expect(removed(150) == [])
+    #expect(removed(160) == [])
+    #expect(removed(159) == ["1", "3", "4", "5"])
+    var off: ImageGarbageCollection = ImageGarbageCollection()
+    off.highThreshold = 100
+    #expect(!off.isDue(total: 1_000, available: 0))
     // From 86.5% to 80%: more than there is, and the last was used a moment ago.
     #expect(removed(135) == ["1", "3", "4", "5"])
     #expect(removed(135, used: [1, 4]) == ["3", "5"])

@@ -5,7 +5,7 @@ import KubeAPI
 /// Nothing happens until the disk is nearly full. Then images go that came from a registry, and so can be had again: the
 /// one first that was used longest ago, until there is room. Source: Kubernetes, "Garbage Collection", unused images.
 public struct ImageGarbageCollection: Sendable, Equatable {
-  /// Percent of the disk in use above which images go: `--image-gc-high-threshold`.
+  /// Percent of the disk in use from which images go: `--image-gc-high-threshold`.
   public var highThreshold: Int64 = 85
   /// Percent to which their going is to bring it: `--image-gc-low-threshold`.
   public var lowThreshold: Int64 = 80
@@ -17,6 +17,8 @@ public struct ImageGarbageCollection: Sendable, Equatable {
   /// How often the store is swept, and how often while the disk is above the high threshold.
   public static let interval = Duration.seconds(300)
   public static let fullInterval = Duration.seconds(30)
+  /// How often the use of an image by a running container is recorded. Each record is a write to the disk.
+  public static let useInterval: Duration = .seconds(3_600)
 
   /// - Parameters:
   ///   - images: with the time of their last use.
@@ -34,7 +36,8 @@ public struct ImageGarbageCollection: Sendable, Equatable {
   }
 
   public func isDue(total: Int64, available: Int64) -> Bool {
-    total > 0 && (total - available) / max(total / 100, 1) > highThreshold
+    // As in kubelet, the usage is rounded up, and 100 turns the collection off.
+    total > 0 && highThreshold < 100 && 100 - Int128(min(available, total)) * 100 / Int128(total) >= highThreshold
   }
 
   /// The manifests of images that free so many bytes, or of all that may go.

@@ -30,11 +30,34 @@ extension ImageStore {
     do { try Disk.write(index.json, to: indexPaths[1], mode: 0o644) } catch { unlink(indexPaths[1]) }
   }
 
-  /// Adds entries to the index. Each replaces an older one of its name.
+  /// Adds entries to the index. Each takes its name from an older one.
   func addToIndex(_ entries: [Value]) throws {
     let names: Set<String> = Set(entries.compactMap(Self.name))
     // Sync the directories first, so that the index never names a blob or layer whose rename a power loss could undo.
     for directory in [root + "/blobs/sha256", layersDirectory] { try Disk.syncDirectory(directory) }
-    try locked { try writeIndex(descriptors().filter { Self.name(of: $0).map(names.contains) != true } + entries) }
+    try locked {
+      let known: [Value] = try descriptors()
+      var kept: [Value] = known.filter { Self.name(of: $0).map(names.contains) != true }
+      // A pulled image stays under its digest until it is collected, because pods may name it so. An imported one goes,
+      // since nothing would ever collect it.
+      for var old in known
+      where Self.name(of: old).map(names.contains) == true && old["annotations"].has(Self.pulledAnnotation) {
+        guard let pinned: String = Self.pinnedName(of: old),
+          !entries.contains(where: { Self.pinnedName(of: $0) == pinned }),
+          !kept.contains(where: { Self.name(of: $0) == pinned })
+        else { continue }
+        for key in [Self.fullNameAnnotation, Self.nameAnnotation] { old["annotations"][key] = Value(pinned) }
+        kept.append(old)
+      }
+      try writeIndex(kept + entries)
+    }
+  }
+
+  /// `REPOSITORY@DIGEST`, with the digest that the entry's tag stood for.
+  private static func pinnedName(of descriptor: Value) -> String? {
+    guard let repository: String = name(of: descriptor).flatMap({ ImageName($0) })?.repository,
+      let digest: String = descriptor["annotations"][indexAnnotation].string ?? descriptor["digest"].string
+    else { return nil }
+    return "\(repository)@\(digest)"
   }
 }

@@ -30,7 +30,9 @@ public struct PullRecords: Sendable {
       repository = ImageName(reference)?.repository
       for secret in given {
         for one in RegistryCredential.all(in: RegistryCredential.read(secret), for: repository ?? "") {
-          let hash: String = Digest(of: Value([one.place, one.user, one.password, one.identityToken ?? ""]).json).hex
+          // The grants of earlier releases name a place without its final slash.
+          let place: String = one.place.hasSuffix("/") ? String(one.place.dropLast()) : one.place
+          let hash: String = Digest(of: Value([place, one.user, one.password, one.identityToken ?? ""]).json).hex
           credentials.insert(hash)
           secrets.insert(secret["metadata"]["uid"].string ?? hash)
         }

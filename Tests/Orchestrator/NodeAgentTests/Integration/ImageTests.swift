@@ -322,6 +322,27 @@ struct ImageStoreTests {
     }
   }
 
+  @Test(arguments: [true, false]) func `a moved tag leaves a pulled image under its digest`(isPulled: Bool) throws {
+    try withStore { store, layout in
+      var releases: [Image] = []
+      for release in ["one", "two", "two"] {
+        var archive: Archive = Archive()
+        archive.add(release)
+        archive.finish()
+        try makeLayout("\(layout)-\(release)", name: "app:1", [archive])
+        releases += try store.importLayout("\(layout)-\(release)")
+        let entry: Value = try #require(try store.descriptors().last)
+        if isPulled { _ = try store.publish(entry, name: #require(ImageName("app:1"))) }
+      }
+      try store.sweep(now: .wallClock(), keepsDownloads: false)
+      #expect(try store.find("app:1")?.id == releases[1].id)
+      #expect(try store.find("app@\(releases[0].manifest)")?.id == (isPulled ? releases[0].id : nil))
+      #expect(try store.descriptors().count == (isPulled ? 2 : 1))
+      try store.remove([releases[0].manifest])
+      #expect(!Disk.exists(store.layerPath(releases[0].layers[0])))
+    }
+  }
+
   @Test func `layers of an earlier release are used until the image is imported again`() throws {
     try withStore { store, layout in
       var (base, top) = (Archive(), Archive())

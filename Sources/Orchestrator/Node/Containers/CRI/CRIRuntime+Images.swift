@@ -45,7 +45,8 @@ extension CRIRuntime {
       return image
     }
     let provided = await CredentialProvider.ask(registries.credentialProviders, for: name.repository, logger: logger)
-    let logins = RegistryCredential.logins(in: own + provided.credentials, for: name.repository)
+    let ofNode: [RegistryCredential] = try await Disk.onThread { registries.nodeCredentials() }
+    let logins = RegistryCredential.logins(in: own + provided.credentials + ofNode, for: name.repository)
     var failures: [String] = []
     for index in 0..<max(1, logins.count) {
       var request = CRIPullImage.with { $0.image.value = name.description }

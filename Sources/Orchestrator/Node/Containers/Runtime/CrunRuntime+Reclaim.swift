@@ -34,7 +34,16 @@ extension CrunRuntime {
     return try await blocking {
       guard let disk = Disk.capacity(of: images.root) else { return 0 }
       try images.sweep(now: .wallClock())
-      let known = try images.list().filter { !images.isHeld($0) }.map { (image: $0, lastUse: images.lastUse(of: $0)) }
+      var known: [(image: Image, lastUse: Timestamp)] = []
+      for image in try images.list() {
+        let lastUse: Timestamp = images.lastUse(of: image)
+        if !images.isHeld(image) {
+          known.append((image, lastUse))
+        } else if Timestamp.wallClock().since(lastUse) >= ImageGarbageCollection.useInterval {
+          // The image of a pod that ran for months must not be the first to go when that pod is replaced.
+          images.noteUse(of: image)
+        }
+      }
       let removed = choose(known, (disk.total, disk.available))
       if !removed.isEmpty { try images.remove(Set(removed)) }
       return removed.count

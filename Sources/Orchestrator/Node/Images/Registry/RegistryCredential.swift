@@ -1,5 +1,6 @@
 import Glibc
 import KubeAPI
+import Linux
 
 /// A name and password for a registry, or for a part of one.
 public struct RegistryCredential: Sendable, Hashable {
@@ -23,18 +24,30 @@ public struct RegistryCredential: Sendable, Hashable {
     func document(_ key: String) -> Value? {
       secret["data"][key].string.flatMap { Base64.decode($0) }.flatMap { try? Value(json: $0) }
     }
-    return read(entries: document(".dockerconfigjson")?["auths"] ?? document(".dockercfg") ?? .null)
+    let current: Value? = document(".dockerconfigjson").map { field("auths", of: $0) }
+    return read(entries: current ?? document(".dockercfg") ?? .null)
+  }
+
+  /// Reads Docker's `config.json` in a directory, or else its older `.dockercfg`. Blocks.
+  static func read(directory: String) -> [RegistryCredential] {
+    let current: Value? = (try? Disk.readJSON(directory + "/config.json")).map { field("auths", of: $0) }
+    return read(entries: current ?? (try? Disk.readJSON(directory + "/.dockercfg")) ?? .null)
+  }
+
+  /// Go's decoder, for which these files are written, ignores the case of a field's name.
+  private static func field(_ name: String, of object: Value) -> Value {
+    object.members.filter { $0.key.lowercased() == name }.last?.value ?? .null
   }
 
   /// Reads a mapping from registries to credentials. As in kubelet, `auth` wins over `username` and `password`.
   static func read(entries: Value) -> [RegistryCredential] {
     entries.members.compactMap { member in
-      let entry = member.value
-      var credential = entry["auth"].string.flatMap { RegistryCredential(place: place(member.key), encoded: $0) }
-      if credential == nil, let user = entry["username"].string, let password = entry["password"].string {
-        credential = RegistryCredential(place: place(member.key), user: user, password: password)
+      func text(_ name: String) -> String? { field(name, of: member.value).string }
+      var credential = text("auth").flatMap { RegistryCredential(place: place(member.key), encoded: $0) }
+      if credential == nil, let user: String = text("username"), !user.isEmpty || text("password") != nil {
+        credential = RegistryCredential(place: place(member.key), user: user, password: text("password") ?? "")
       }
-      if let token = entry["identitytoken"].string, !token.isEmpty {
+      if let token = text("identitytoken"), !token.isEmpty {
         credential = credential ?? RegistryCredential(place: place(member.key), user: "", password: "")
         credential?.identityToken = token
       }
@@ -46,10 +59,11 @@ public struct RegistryCredential: Sendable, Hashable {
   static func place(_ key: String) -> String {
     var text = Substring(key)
     for scheme in ["https://", "http://"] where text.hasPrefix(scheme) { text = text.dropFirst(scheme.count) }
-    for version in ["/v1/", "/v2/", "/v1", "/v2", "/"] where text.hasSuffix(version) {
+    for version in ["/v1/", "/v2/", "/v1", "/v2"] where text.hasSuffix(version) {
       text = text.dropLast(version.count)
     }
-    return RegistryEndpoint.canonical(String(text)) + String(text.drop { $0 != "/" })
+    let path: Substring = text.drop { $0 != "/" }
+    return RegistryEndpoint.canonical(String(text)) + (path == "/" ? "" : String(path))
   }
 
   /// Those for a repository, the one that speaks of the narrowest part first.
@@ -61,7 +75,8 @@ public struct RegistryCredential: Sendable, Hashable {
       .map(\.element)
   }
 
-  /// A `*` stands for what a part of the host's name has between two dots, or for a piece of it.
+  /// A `*` stands for what a part of the host's name has between two dots, or for a piece of it. A path matches all
+  /// that begin with its text, so `/team` covers `/team-a` and `/team/` doesn't. It may follow the API's version.
   ///
   /// Source: Kubernetes, "Images", interpretation of config.json.
   static func matches(_ place: String, _ repository: String) -> Bool {
@@ -73,14 +88,18 @@ public struct RegistryCredential: Sendable, Hashable {
     guard own.host.count == wanted.host.count,
       zip(own.host, wanted.host).allSatisfy({ fnmatch(String($0), String($1), 0) == 0 })
     else { return false }
-    return own.path.isEmpty || wanted.path == own.path || wanted.path.hasPrefix(own.path + "/")
+    let isVersioned: Bool = own.path.hasPrefix("/v1/") || own.path.hasPrefix("/v2/")
+    let path: String = String(wanted.path) + "/"
+    return path.hasPrefix(String(own.path)) || isVersioned && path.hasPrefix(String(own.path.dropFirst(3)))
   }
 }
 
 extension RegistryCredential {
-  /// - Parameter encoded: `USER:PASSWORD` in base64.
+  /// - Parameter encoded: `USER:PASSWORD` in base64, with or without padding.
   init?(place: String, encoded: String) {
-    guard let pair = Base64.decode(encoded), let colon = pair.firstIndex(of: UInt8(ascii: ":")) else { return nil }
+    guard let pair: [UInt8] = ["", "=", "=="].compactMap({ Base64.decode(encoded + $0) }).first,
+      let colon: Int = pair.firstIndex(of: UInt8(ascii: ":"))
+    else { return nil }
     self.init(
       place: place, user: String(decoding: pair[..<colon], as: UTF8.self),
       password: String(decoding: pair[(colon + 1)...], as: UTF8.self))

@@ -35,14 +35,14 @@ struct EvictionManager: Sendable {
   func run() async {
     var tracker = PressureTracker(agent.settings.eviction)
     let start = MonotonicTime.now
-    var lastCollection: MonotonicTime?
+    var (lastCollection, lastWarning): (MonotonicTime?, MonotonicTime?) = (nil, nil)
     var told: Set<EvictionSignal> = []
     var nextEnforcement: MonotonicTime? = start
     while !Task.isCancelled {
       if let due = nextEnforcement, due <= .now {
         nextEnforcement = await enforceNodeLimits() ? nil : .now + Limits.helplessInterval
       }
-      let hasCollected: Bool = await collectImages(last: &lastCollection)
+      let hasCollected: Bool = await collectImages(last: &lastCollection, lastWarning: &lastWarning)
       let measurements = await reclaim(tracker, hasRemoved: hasCollected)
       let decision = tracker.decide(measurements, now: .now - start)
       let shortages = tracker.shortages(measurements)
@@ -97,7 +97,7 @@ struct EvictionManager: Sendable {
   /// Image garbage collection, which begins long before there is a shortage.
   ///
   /// - Returns: whether an image was removed.
-  private func collectImages(last: inout MonotonicTime?) async -> Bool {
+  private func collectImages(last: inout MonotonicTime?, lastWarning: inout MonotonicTime?) async -> Bool {
     let rules = agent.settings.imageGarbageCollection
     let disk = try? await Disk.onThread { [root = runtime.imageDirectory] in Disk.capacity(of: root) }
     let isFull = disk.map { rules.isDue(total: $0.total, available: $0.available) } ?? false
@@ -108,6 +108,13 @@ struct EvictionManager: Sendable {
       let count = try await runtime.garbageCollectImages(rules)
       if count > 0 {
         logger.info("the disk is nearly full: removed {count} unused images", metadata: ["count": "\(count)"])
+      } else if isFull, agent.settings.facts == nil,
+        lastWarning.map({ .now - $0 >= ImageGarbageCollection.interval }) ?? true
+      {
+        lastWarning = .now
+        record(
+          "FreeDiskSpaceFailed",
+          "the images' disk is at least \(rules.highThreshold)% full, and has no unused image that may be removed")
       }
       return count > 0
     } catch {

@@ -16,6 +16,13 @@ public struct RegistrySettings: Sendable {
   public var usesDefaultEndpoint = true
   public var proxies = ProxySettings()
   public var credentialProviders: [CredentialProvider] = []
+  /// The kubelet directory, which may hold Docker's `config.json` with passwords for all of the node's pods.
+  public var credentialDirectory: String?
+
+  /// Blocks.
+  public func nodeCredentials() -> [RegistryCredential] {
+    credentialDirectory.map { RegistryCredential.read(directory: $0) } ?? []
+  }
 
   /// containerd's own directory. A fault in it doesn't keep the node from starting: it may be meant for containerd alone.
   public static let containerdHostsDirectory = "/etc/containerd/certs.d"
@@ -60,6 +67,7 @@ public struct RegistrySettings: Sendable {
     }
     let file = try readFiles()
     let listed = try listedEndpoints(of: registry, own: own, path: path, in: file)
+    let ofNode: [RegistryCredential] = nodeCredentials()
     return listed.map { listed in
       var endpoint = listed
       let names = endpoint.names
@@ -69,7 +77,9 @@ public struct RegistrySettings: Sendable {
       let config = (names + ["*"]).compactMap { file.configs[$0] }.first
       if endpoint.tls == RegistryTLS() { endpoint.tls = config?.tls ?? RegistryTLS() }
       if endpoint.tls == RegistryTLS() { endpoint.tls = looseCertificates(of: names) }
-      let offered = names.flatMap { RegistryCredential.all(in: secrets, for: "\($0)/\(endpoint.repository)") }
+      let offered: [RegistryCredential] = [secrets, ofNode].flatMap { source in
+        names.flatMap { RegistryCredential.all(in: source, for: "\($0)/\(endpoint.repository)") }
+      }
       for credential in offered + [config?.credential].compactMap({ $0 }) {
         if !endpoint.credentials.contains(credential) { endpoint.credentials.append(credential) }
       }
