@@ -234,8 +234,20 @@ extension PodLifecycle {
       // An end that the agent caused shows only as the last state, or clients would take it for the container's own.
       let isReplaced: Bool = hasFailedProbe || outdated.contains(latest.id) || resizeRestarts.contains(latest.id)
       if failure == nil, !isReplaced, !plan.isSuperseded(latest) { plan.waiting[container.name] = nil }
+      if failure == nil, isReplaced, plan.isInCurrentSandbox(latest) { holdStatus(for: container, since: end, &plan) }
       return (container, latest.attempt + 1, step + 1)
     }
+  }
+
+  /// A kubelet stops a container and starts its successor in one step, so the pod stays ready if the successor is ready
+  /// at once. A slow pull must not hide the outage for long.
+  private func holdStatus(for container: PodManifest.Container, since end: Timestamp, _ plan: inout Plan) {
+    let limit: Timestamp = end.adding(Limits.replacement)
+    guard plan.now < limit, plan.pod.recordedStatus(container.name)["ready"] == true, container.postStart == nil,
+      container.probes[.readiness] == nil, container.probes[.startup] == nil
+    else { return }
+    plan.holdsStatus = true
+    plan.wake(at: limit)
   }
 
   /// As Go prints durations of whole milliseconds: `45ms`, `1.08s`, `5m0s`.

@@ -17,6 +17,8 @@ extension PodLifecycle {
     /// The pod will never start another container.
     var isFinal = false
     var hasInitialized = false
+    /// A ready container is being replaced, and the next status should show its successor.
+    var holdsStatus: Bool = false
     /// How often a rule has restarted all containers.
     var round: Int = 0
     /// The container whose exit began this round; nil once the round has a container.

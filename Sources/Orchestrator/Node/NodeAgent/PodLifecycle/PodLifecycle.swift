@@ -97,6 +97,8 @@ public struct PodLifecycle: Sendable {
     static let keptAttempts = 2
     /// How long a failed pull or start shows as an error before it shows as a back-off, in seconds.
     static let imageErrorSeconds: Int64 = 5
+    /// How long the status waits for the successor of a container that the agent has ended.
+    static let replacement: Duration = .seconds(2)
     /// What the containers of an evicted pod get to stop, in seconds.
     static let evictionGraceSeconds: Int64 = 1
     /// What a container gets at least to stop, in seconds, however little is left of the grace period.
@@ -342,7 +344,7 @@ public struct PodLifecycle: Sendable {
     var decision = plan.decision
     // A pod without sandboxes that is on its way out has told its last status, if it ever came to one.
     let hasEnded = sandboxes.isEmpty && (pod.isDeleted || plan.isFinal) && hasFinished
-    if !hasEnded || pod.recordedPhase.isEmpty {
+    if !hasEnded || pod.recordedPhase.isEmpty, !plan.holdsStatus {
       decision.status = status(plan)
     }
     return decision
