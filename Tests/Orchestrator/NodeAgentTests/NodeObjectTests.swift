@@ -3,6 +3,7 @@ import Primitives
 import Testing
 
 @testable import Containers
+@testable import Images
 @testable import NodeAgent
 
 @Suite("What a node says of itself") struct NodeObjectTests {
@@ -52,6 +53,32 @@ import Testing
       try ResourceReservation(system: [entry], kube: [], pidsPerPod: nil).limits { _ in 4_000 }
     }
     #expect(error.map { "\($0)" }?.contains(cause) == true)
+  }
+
+  @Test func `the largest images are listed, with five names each`() {
+    let images: [Image] = (1...60).map { (number: Int) -> Image in
+      var image: Image = Image(named: "r.io/app\(number):1")
+      image.names += [image.repositoryDigest] + (2...9).map { "r.io/app\(number):\($0)" }
+      image.size = Int64(number)
+      return image
+    }
+    let node: NodeObject = NodeObject(name: "a", port: 1, runtimeVersion: "", version: .oldest, images: images)
+    let listed: [Value] = node.status(facts, previous: .null, now: Timestamp(secondsSinceEpoch: 0))["images"].elements
+    #expect(listed.compactMap { $0["sizeBytes"].int } == Array((11...60).reversed()))
+    let tags: [String] = (1...4).map { "r.io/app60:\($0)" }
+    #expect(listed[0]["names"].strings == [images[59].repositoryDigest] + tags)
+  }
+
+  @Test func `what is withdrawn is taken out of the status, and the platform's labels come back`() {
+    let known: Value = ["allocatable": ["example.com/dongle": "4"], "nodeInfo": ["swap": ["capacity": 1]]]
+    let status: Value = node.status(facts, previous: known, now: Timestamp(secondsSinceEpoch: 0))
+    #expect(status["allocatable"].jsonString.contains(#""example.com/dongle":null"#))
+    #expect(status["nodeInfo"].jsonString.contains(#""swap":null"#))
+    var object: Value = node.object(facts, now: Timestamp(secondsSinceEpoch: 0))
+    #expect(node.platformPatch(for: object, facts)?.jsonString == nil)
+    object["metadata"]["labels"]["kubernetes.io/os"] = "windows"
+    let patch: String? = node.platformPatch(for: object, facts)?.jsonString
+    #expect(patch == #"{"metadata":{"labels":{"kubernetes.io/os":"linux"}}}"#)
   }
 
   @Test func `what others say that it has can be had`() {

@@ -59,6 +59,8 @@ struct StaticPodTests {
     #expect(pod["spec"]["nodeName"] == "node-1")
     #expect(pod["spec"]["restartPolicy"] == "Always")
     #expect(pod["spec"]["tolerations"] == [["operator": "Exists", "effect": "NoExecute"]])
+    let tolerant: Value = ["apiVersion": "v1", "kind": "Pod", "metadata": ["name": "web"], "spec": pod["spec"]]
+    #expect(try manifest(tolerant.jsonString).object["spec"]["tolerations"] == pod["spec"]["tolerations"])
   }
 
   @Test("what the file says, where it lies and the node make the uid")

@@ -1,5 +1,6 @@
 """Rules of kubelet that its documentation doesn't state."""
 
+import json
 import subprocess
 
 from api import is_ready, manifest
@@ -86,6 +87,46 @@ class KubeletRules(NodeCase):
         self.run_pod("app", self.node(), container("true", volumeMounts=DATA), volumes=volumes)
         self.wait_for_event("app", "FileSystemResizeFailed", "requested read-only file system")
         self.delete_pod("app")
+
+    @quick("embedded")
+    def test_a_local_directory_reports_its_new_size(self):
+        self.api.apply(manifest("StorageClass", self.namespace, provisioner="kubernetes.io/no-provisioner", allowVolumeExpansion=True))
+        self.node().sh(f"mkdir -p /var/lib/{self.namespace}")
+        volumes = self.local_claim(f"/var/lib/{self.namespace}")
+
+        def status():
+            return self.api.get("PersistentVolumeClaim", "data", self.namespace)["status"]
+
+        wait_until("the claim is bound", lambda: status()["phase"] == "Bound")
+        self.api.patch("PersistentVolume", self.namespace, {"spec": {"capacity": {"storage": "2Gi"}}})
+        self.api.patch("PersistentVolumeClaim", "data", {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}, self.namespace)
+        self.run_pod("app", self.node(), container("true", volumeMounts=DATA), volumes=volumes)
+        self.assertEqual(status()["capacity"], {"storage": "2Gi"})
+        self.delete_pod("app")
+
+    def test_the_node_repairs_its_object_and_reports_a_reboot(self):
+        node = self.own_node()
+        node.start()
+        self.api.patch("Node", node.name, {"metadata": {"labels": {"kubernetes.io/os": None}}})
+        wait_until("the label is back", lambda: node.get()["metadata"]["labels"].get("kubernetes.io/os") == "linux", 60)
+        changed = node.get()
+        changed["status"]["nodeInfo"]["bootID"] = "earlier"
+        del changed["metadata"]["resourceVersion"]
+        self.api.text(f"/api/v1/nodes/{node.name}/status", "PUT", changed)
+        node.restart_agent()
+        wait_until("the reboot is reported", lambda: f"Node {node.name} has been rebooted" in self.api.text("/api/v1/events"), 60)
+
+    def test_volumes_in_memory_have_statistics(self):
+        node = self.node()
+        self.create_pod("app", node, container(f"head -c 1048576 /dev/zero >/data/file; {IDLE}", volumeMounts=DATA),
+                        volumes=[{"name": "data", "emptyDir": {"medium": "Memory", "sizeLimit": "8Mi"}}])
+
+        def sizes():
+            pods = json.loads(self.api.text(f"/api/v1/nodes/{node.name}/proxy/stats/summary"))["pods"]
+            return [(volume["usedBytes"], volume["capacityBytes"]) for pod in pods if pod["podRef"]["namespace"] == self.namespace
+                    for volume in pod.get("volume", []) if volume["name"] == "data"]
+
+        wait_until("the volume is measured", lambda: sizes() == [(1 << 20, 8 << 20)], 180)
 
     def test_a_deferred_resize_gets_the_room_of_a_deleted_pod_at_once(self):
         most = {"requests": {"memory": f"{int(self.node().sh('grep MemTotal /proc/meminfo').split()[1]) * 6 // 10}Ki"}}

@@ -53,7 +53,12 @@ public typealias RuntimeSettings = CrunRuntime.Settings
 
 extension CrunRuntime: NodeRuntime {
   public var outage: String? { nil }
-  public var features: Value { [:] }
+  public var features: Value {
+    let supported: Value = ["recursiveReadOnlyMounts": true, "userNamespaces": true]
+    let names: [String] = ["", "crun", "runc"]
+    let handlers: [Value] = names.map { ["name": Value($0), "features": supported] }
+    return ["runtimeHandlers": .array(handlers)]
+  }
   public var writesBesideImages: Bool { false }
   public var imageDirectory: String { settings.images.root }
 }

@@ -54,6 +54,9 @@ extension Agent {
           _ = try? await within(Limits.retry) { try await self.writeLease() }
         }
         try await announceServingKey(on: known)
+        if let patch: Value = node.platformPatch(for: known, facts) {
+          try await client.patch(.nodes, name: settings.nodeName, .merge, patch)
+        }
         try await syncNetwork(with: known)
         node.notReadyMessage = notReadyMessage
         // The client learns it with its first request.
@@ -75,8 +78,11 @@ extension Agent {
         let comparable = Self.withoutHeartbeats(status)
         let isDue = lastReport.map { MonotonicTime.now - $0 >= Limits.statusReport } ?? true
         if isDue || comparable != lastStatus || !NodeView(known).isReady {
-          try await client.patch(
-            .nodes, name: settings.nodeName, .merge, ["status": status], subresource: "status")
+          try await publish(status, over: known)
+          if let boot: String = known["status"]["nodeInfo"]["bootID"].string, !boot.isEmpty, boot != facts.bootID {
+            let message: String = "Node \(settings.nodeName) has been rebooted, boot id: \(facts.bootID)"
+            events.record(known, .warning, reason: "Rebooted", message: message)
+          }
           if lastReport == nil || NodeView(known).isReady != isReady {
             tell(of: known, isReady ? "NodeReady" : "NodeNotReady")
           }
@@ -108,6 +114,24 @@ extension Agent {
         delay = Limits.retry
       }
       await pressure.sleep(for: delay, while: node.pressures)
+    }
+  }
+
+  /// The patch replaces all conditions, so it carries along those that others, such as a problem detector, have written
+  /// since `node` was read.
+  private func publish(_ status: Value, over node: Value) async throws {
+    var (status, node): (Value, Value) = (status, node)
+    for attempt in 1...Limits.statusAttempts {
+      let patch: Value = ["metadata": ["resourceVersion": node["metadata"]["resourceVersion"]], "status": status]
+      do {
+        try await client.patch(.nodes, name: settings.nodeName, .merge, patch, subresource: "status")
+        return
+      } catch let error as StatusError where error.code == 409 && attempt < Limits.statusAttempts {
+        let current: Value = try await client.get(.nodes, name: settings.nodeName)
+        status["conditions"] = KubePodAPI.conditions(
+          status["conditions"], after: node["status"]["conditions"], now: current["status"]["conditions"])
+        node = current
+      }
     }
   }
 

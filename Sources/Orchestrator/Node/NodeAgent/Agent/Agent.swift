@@ -100,6 +100,8 @@ public final class Agent: Sendable {
   enum Limits {
     /// How often the node's status is written though nothing in it has changed.
     static let statusReport: Duration = .seconds(300)
+    /// How often in a row a status is sent while others keep changing the Node. The value is kubelet's.
+    static let statusAttempts: Int = 5
     /// How long after a failed call to the API the next try comes.
     static let retry: Duration = .seconds(1)
     /// How often the port's certificate is looked at.

@@ -22,6 +22,9 @@ public struct MachineFacts: Sendable, Equatable {
   public var bootID: String
   public var architecture: String
   var hugePages: HugePages = HugePages()
+  /// The firmware's ID of the machine; nil where it has none.
+  var systemUUID: String?
+  var swapBytes: Int64 = 0
 
   public init(
     processors: Int, memoryBytes: Int64, availableMemoryBytes: Int64, storageBytes: Int64,
@@ -49,7 +52,7 @@ public struct MachineFacts: Sendable, Equatable {
     let storage = Disk.capacity(of: directory)
     let release = (try? Disk.read("/etc/os-release")).map { String(decoding: $0, as: UTF8.self) }
     let pretty = release?.split(separator: "\n").first { $0.hasPrefix("PRETTY_NAME=") }
-    return MachineFacts(
+    var facts: MachineFacts = MachineFacts(
       processors: Machine.processors, memoryBytes: Machine.memoryBytes,
       availableMemoryBytes: Machine.availableMemoryBytes, storageBytes: storage?.total ?? 0,
       availableStorageBytes: storage?.available ?? 0, hostname: Machine.hostname,
@@ -60,6 +63,11 @@ public struct MachineFacts: Sendable, Equatable {
       osImage: pretty.map { $0.dropFirst(12).filter { $0 != "\"" } } ?? "Linux",
       machineID: Disk.readLine("/etc/machine-id") ?? "", bootID: Machine.bootID,
       architecture: Machine.architecture)
+    facts.systemUUID = Disk.readLine("/sys/class/dmi/id/product_uuid")
+    let memory: String = String(decoding: (try? Disk.read("/proc/meminfo", limit: 64 << 10)) ?? [], as: UTF8.self)
+    let swap: Substring? = memory.split(separator: "\n").first { $0.hasPrefix("SwapTotal:") }
+    facts.swapBytes = (swap.flatMap { Int64(String($0.filter(\.isNumber))) } ?? 0) * 1_024
+    return facts
   }
 }
 
@@ -87,6 +95,7 @@ struct NodeObject: Sendable {
   enum Limits {
     /// Most images that the status lists.
     static let images = 50
+    static let namesOfImage: Int = 5
   }
 
   /// What the scheduler and the API server look for before they rely on a node, by Kubernetes' names.
@@ -134,6 +143,9 @@ struct NodeObject: Sendable {
       capacity[resource.key] = resource.value
       allocatable[resource.key] = resource.value
     }
+    for resource in previous["allocatable"].members where resource.key.contains("/") && !capacity.has(resource.key) {
+      allocatable.set(resource.key, to: .null)
+    }
     let external: [Value] = externalAddresses.map { ["type": "ExternalIP", "address": Value($0.description)] }
     var status: Value = [
       "capacity": capacity, "allocatable": allocatable,
@@ -144,24 +156,43 @@ struct NodeObject: Sendable {
       "daemonEndpoints": ["kubeletEndpoint": ["Port": Value(port)]],
       "features": ["supplementalGroupsPolicy": true],
       "nodeInfo": [
-        "machineID": Value(facts.machineID), "systemUUID": Value(facts.machineID),
+        "machineID": Value(facts.machineID), "systemUUID": Value(facts.systemUUID ?? facts.machineID),
         "bootID": Value(facts.bootID), "kernelVersion": Value(facts.kernelVersion),
         "osImage": Value(facts.osImage), "containerRuntimeVersion": Value(runtimeVersion),
         // By the second the cluster knows whether this build can follow it to a newer version.
         "kubeletVersion": Value(version.gitVersion), "kubeProxyVersion": Value(KubernetesVersion.newest.gitVersion),
         "operatingSystem": "linux", "architecture": Value(facts.architecture),
       ],
-      "images": .array(
-        images.prefix(Limits.images).map { image in
-          [
-            "names": Value([image.repositoryDigest] + image.names), "sizeBytes": Value(image.size),
-          ]
-        }),
+      "images": listedImages,
     ]
+    if facts.swapBytes > 0 {
+      status["nodeInfo"]["swap"] = ["capacity": Value(facts.swapBytes)]
+    } else if previous["nodeInfo"].has("swap") {
+      status["nodeInfo"].set("swap", to: .null)
+    }
     if version.has(.nodeDeclaredFeatures) {
       status["declaredFeatures"] = Value(Self.declaredFeatures.filter { version.has($0.value) }.keys.sorted())
     }
     return status
+  }
+
+  /// The largest images, since those matter to the scheduler's score.
+  private var listedImages: Value {
+    .array(
+      images.sorted { $0.size > $1.size }.prefix(Limits.images).map { (image: Image) -> Value in
+        let names: [String] = [image.repositoryDigest] + image.names.filter { $0 != image.repositoryDigest }
+        return ["names": Value(Array(names.prefix(Limits.namesOfImage))), "sizeBytes": Value(image.size)]
+      })
+  }
+
+  /// A merge patch that puts back the labels by which pods choose a platform; nil if the Node has them.
+  func platformPatch(for node: Value, _ facts: MachineFacts) -> Value? {
+    let own: Value = labels(facts)
+    var missing: Value = [:]
+    for key in ["kubernetes.io/arch", "kubernetes.io/os"] where node["metadata"]["labels"][key] != own[key] {
+      missing[key] = own[key]
+    }
+    return missing.isEmpty ? nil : ["metadata": ["labels": missing]]
   }
 
   private func resources(_ facts: MachineFacts, share: (ResourceReservation.Resource, Int64) -> Int64) -> Value {

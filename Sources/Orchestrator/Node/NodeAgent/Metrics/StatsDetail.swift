@@ -58,7 +58,7 @@ struct StatsDetail: Sendable {
       zip(value["containers"].elements, pod.containers).map { told, container in
         var told = told
         let id = ContainerID(rawValue: container.id)
-        let log = runtime.logPath(id).map { Disk.size(of: $0) }
+        let log = runtime.logPath(id).map { ContainerLog.diskUsage(of: $0) }
         for (key, size) in [("rootfs", runtime.writtenSize(id)), ("logs", log)] {
           guard let size, let files = Self.files(paths.root, size, now) else { continue }
           own.bytes += size.bytes
@@ -67,7 +67,7 @@ struct StatsDetail: Sendable {
         }
         let most = (spec["containers"].elements + spec["initContainers"].elements)
           .first { $0["name"].string == container.name }?["resources"]["limits"]["memory"].quantity?.value
-        limit = limit.flatMap { sum in most.map { sum + $0 } }
+        limit = limit.flatMap { sum in most.map { Int64(clamping: Int128(sum) + Int128($0)) } }
         if let most { told["memory"]["availableBytes"] = Self.available(most, container.sample) }
         return told
       })
@@ -78,13 +78,16 @@ struct StatsDetail: Sendable {
 
     let claims = PodView(object).claims
     var volumes: [Value] = []
-    for volume in PodManifest(object).usedVolumes
-    where !volume.has("hostPath") && volume["emptyDir"]["medium"] != "Memory" {
+    for volume in PodManifest(object).usedVolumes where !volume.has("hostPath") {
       let name = volume["name"].string ?? ""
-      let path = paths.volume(pod.uid, name)
+      var path = paths.volume(pod.uid, name)
       let claim = claims.first { $0.volume == name }?.claim
       var size: Disk.Size?
-      if volume.has("emptyDir") {
+      if !volume["emptyDir"]["medium"].isEmpty || PodVolumes.secretKinds.contains(where: volume.has) {
+        // Each is a file system of its own, which only the sandbox may have mounted.
+        guard let inside: String = runtime.path(path, in: SandboxID(rawValue: pod.sandbox)) else { continue }
+        path = inside
+      } else if volume.has("emptyDir") || volume.has("configMap") {
         size = own.add(path)
       } else if !PodVolumes.isLinked(volume) {
         size = Disk.size(of: path)

@@ -69,7 +69,8 @@ struct StaticManifest: Sendable {
         (Self.seenAnnotation, seenAt.nanosecondText),
       ] { pod["metadata"]["annotations"][key] = Value(value) }
       pod["spec"]["nodeName"] = Value(nodeName)
-      pod["spec"]["tolerations"].append(["operator": "Exists", "effect": "NoExecute"])
+      let toleration: Value = ["operator": "Exists", "effect": "NoExecute"]
+      if !pod["spec"]["tolerations"].elements.contains(toleration) { pod["spec"]["tolerations"].append(toleration) }
       pod["status"] = ["phase": "Pending"]
       definition.applyDefaults(&pod)
       try definition.validate(staticPod: pod)
