@@ -70,7 +70,8 @@ class API:
         return self._request("GET", f"{self._path(kind, namespace)}/{name}")
 
     def items(self, kind: str, namespace: str | None = None) -> list[Object]:
-        return list(self._request("GET", self._path(kind, namespace))["items"])
+        found = self._request("GET", self._path(kind, namespace))
+        return [{"apiVersion": found["apiVersion"], "kind": kind} | item for item in found["items"]]
 
     def apply(self, *manifests: Object) -> None:
         for one in manifests:

@@ -78,8 +78,15 @@ export async function send(path, { method = 'GET', query, body, type, accept, si
   throw error;
 }
 
+/** A list of a built-in kind names that kind only once. Links and summaries need it in each item. */
+function withKinds(answer) {
+  if (!answer?.kind?.endsWith('List') || !Array.isArray(answer.items)) return answer;
+  const type = { apiVersion: answer.apiVersion, kind: answer.kind.replace(/List$/, '') };
+  return { ...answer, items: answer.items.map((item) => ({ ...type, ...item })) };
+}
+
 export async function call(path, options) {
-  return JSON.parse(await (await send(path, options)).text().catch(broken));
+  return withKinds(JSON.parse(await (await send(path, options)).text().catch(broken)));
 }
 
 /** As `call`, but integers beyond 2^53 stay what they are: for objects that are written back. */

@@ -152,8 +152,7 @@ export function watch(path, { limit: wanted = 100, newest, ...selectors } = {}) 
   const watched = source(['watch', path, selectors], async (state, signal) => {
     const { limit } = size;
     const list = await call(newest?.path ?? path, { query: newest?.query ?? { ...selectors, limit }, signal });
-    const type = { apiVersion: list.apiVersion, kind: list.kind?.replace(/List$/, '') };
-    const first = (list.items ?? []).map((item) => ({ ...type, ...item }));
+    const first = list.items ?? [];
     const objects = new Map((newest ? first.reverse() : first).map((item) => [keyOf(item), item]));
     let hasMore = Boolean(list.metadata.continue);
     /** The last key of a list that was cut; what lies behind it is not shown. */

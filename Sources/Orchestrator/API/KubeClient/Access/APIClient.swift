@@ -121,10 +121,27 @@ public final class APIClient: Sendable {
     let path: URLPath = type.url(namespace: namespace)
     do {
       let version = resourceVersion.map { [("resourceVersion", $0)] } ?? []
-      return try await call("GET", path.target(query + version), objects: .list)
+      return Self.withKinds(try await call("GET", path.target(query + version), objects: .list), type)
     } catch let error as HTTPClientError where error.code == .tooLarge {
-      return try await pages(path, query)
+      return Self.withKinds(try await pages(path, query), type)
     }
+  }
+
+  /// kube-apiserver names a built-in kind only once for the whole list. Events and owner references need it in each item.
+  private static func withKinds(_ list: Value, _ type: ResourceType) -> Value {
+    let items: [Value] = list["items"].elements
+    guard let first: Value = items.first, !first.has("kind") else { return list }
+    var list: Value = list
+    list["items"] = .array(items.map { withKind($0, type) })
+    return list
+  }
+
+  private static func withKind(_ item: Value, _ type: ResourceType) -> Value {
+    if item.has("kind") { return item }
+    var item: Value = item
+    item["kind"] = Value(type.kind.kind)
+    item["apiVersion"] = Value(type.kind.apiVersion)
+    return item
   }
 
   /// An object as the store has it now; nil where there is none.
@@ -180,7 +197,7 @@ public final class APIClient: Sendable {
     guard response.status == 200 else { throw try await Self.error(of: response) }
     var reader = ListReader(cache: cache(for: type))
     for try await piece in response.body {
-      try reader.read(piece, item: item)
+      try reader.read(piece) { item(Self.withKind($0, type)) }
       guard reader.heldBytes <= Limits.watchLineBytes else {
         throw HTTPClientError(.tooLarge, "an item of the list is too long")
       }
