@@ -16,7 +16,7 @@ import Testing
     "spec.names", "spec.versions", "spec.group", "spec.scope", "spec.conversion", "names.kind", "names.plural",
     "status.acceptedNames", "status.storedVersions", "schema.openAPIV3Schema", "subresources.scale",
     "subresources.status", "properties.metadata", "webhook.clientConfig", "webhook.conversionReviewVersions",
-    "spec.preserveUnknownFields", "conversion.webhook",
+    "spec.preserveUnknownFields", "conversion.webhook", "conversion.strategy",
     // The verdict
     "nodes.silent", "nodes.total",
     // APIService, ServiceCIDR, IPAddress

@@ -10,7 +10,6 @@ PICKED_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-
 
 # A kind of difference, and a pattern for the field paths that belong to it. A path begins with the response's `kind`.
 PATHS = [
-    ("list items", r"\w+List\.items\.\d+\.(kind|apiVersion)"),
     ("early status", r"ValidatingAdmissionPolicy\.status\.(observedGeneration|typeChecking)"),
     ("early status", r"CustomResourceDefinition\.status\.(acceptedNames\.\w+|conditions)"),
     ("the server itself", r"\.(compiler|git\w+|goVersion|buildDate)"),

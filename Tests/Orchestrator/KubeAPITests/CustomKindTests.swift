@@ -124,13 +124,64 @@ import Testing
     }
     let old: Value = ["apiVersion": "a.com/v1", "kind": "Apple", "spec": ["colour": "red"]]
     let only = try resource([version("v1", schema: Self.schema)])
-    #expect(only.storage.served(old)["spec"] == ["colour": "red", "size": 5])
+    #expect(only.read(old)["spec"] == ["colour": "red", "size": 5])
     #expect(only.storage.stored(old) == old)
     let newer = try resource([version("v2", ["storage": false], schema: Self.schema), version("v1")])
-    #expect(newer.storage.served(old)["apiVersion"] == "a.com/v2")
-    #expect(newer.storage.served(old)["spec"]["size"] == 5)
-    // Without any, objects are answered as they lie in the store.
-    #expect(try resource([version("v1")]).storage.isIdentity)
+    #expect(newer.read(old)["apiVersion"] == "a.com/v2")
+    // Only the version in which an object is stored adds defaults on a read.
+    let open: Value = ["type": "object", "x-kubernetes-preserve-unknown-fields": true]
+    let asking = try resource([version("v2", ["storage": false], schema: Self.schema), version("v1", schema: open)])
+    #expect(asking.read(old)["spec"] == ["colour": "red"])
+    let storing = try resource([version("v2", ["storage": false], schema: open), version("v1", schema: Self.schema)])
+    #expect(storing.read(old)["spec"] == ["colour": "red", "size": 5])
+  }
+
+  @Test("keep unknown fields at every level if they are from before Kubernetes 1.22")
+  func preservedEverywhere() throws {
+    var legacy: Value = definition("Apple", group: "a.com", versions: [version("v1", schema: Self.schema)])
+    legacy["spec"]["preserveUnknownFields"] = true
+    let resource: ResourceDefinition = try #require(CustomResource.resources(of: legacy).first)
+    let object: Value = ["apiVersion": "a.com/v1", "kind": "Apple", "spec": ["size": 1, "pips": 4], "stalk": true]
+    #expect(resource.read(object) == object)
+    #expect(try resource.decode(object).value == object)
+  }
+
+  @Test("stay editable when a list that has duplicates becomes a set")
+  func laterSets() {
+    let set: Value = ["type": "array", "x-kubernetes-list-type": "set", "items": ["type": "string"]]
+    let strategy: CustomResourceStrategy = CustomResourceStrategy(
+      structure: StructuralSchema(["type": "object", "properties": ["tags": set]]), hasStatus: false)
+    #expect(strategy.validateUpdate(["tags": ["a", "a", "b"]], from: ["tags": ["a", "a"]]).isEmpty)
+    #expect(strategy.validateUpdate(["tags": ["a", "a", "b"]], from: ["tags": ["a"]]).count == 1)
+    #expect(strategy.validateUpdate(["tags": ["a", "a", 1]], from: ["tags": ["a", "a"]]).count == 1)
+  }
+
+  @Test("get one warning for each new format that nothing checks")
+  func unknownFormats() {
+    func with(_ formats: (type: Value, format: String)...) -> Value {
+      var schema: Value = ["type": "object"]
+      for (type, format) in formats {
+        schema["properties"][format] = ["type": "array", "items": ["type": type, "format": Value(format)]]
+      }
+      return definition("Apple", group: "a.com", versions: [version("v1", schema: schema)])
+    }
+    let odd: Value = with(("string", "date-time"), ("string", "url"), ("integer", "int32"), ("integer", "uint"))
+    let warnings: [String] = SchemaFormats.warnings(about: odd, from: .null)
+    #expect(warnings == [#"unrecognized format "uint""#, #"unrecognized format "url""#])
+    #expect(SchemaFormats.warnings(about: odd, from: with(("string", "url"))) == [#"unrecognized format "uint""#])
+  }
+
+  @Test("say in their status whether a group of Kubernetes has approved them")
+  func approval() {
+    func condition(_ group: String, _ annotation: Value) -> [Value] {
+      var definition: Value = definition("Apple", group: group, versions: [version("v1")])
+      definition["metadata"]["annotations"]["api-approved.kubernetes.io"] = annotation
+      CustomResourceDefinitionStrategy.noteApproval(of: &definition, now: Timestamp(secondsSinceEpoch: 0))
+      return AnyObjectView(definition).conditions.flatMap { [$0["status"], $0["reason"]] }
+    }
+    #expect(condition("fruit.k8s.io", "https://example.com/1") == ["True", "ApprovedAnnotation"])
+    #expect(condition("fruit.k8s.io", "unapproved, a trial") == ["False", "UnapprovedAnnotation"])
+    #expect(condition("a.com", "unapproved") == [])
   }
 
   @Test("don't show in one version what only another one knows")
@@ -147,7 +198,7 @@ import Testing
       "apiVersion": "a.com/v1", "kind": "Apple", "metadata": ["name": "a"], "spec": ["colour": "red", "size": "big"],
     ]
     let served = CustomResource.resources(of: definition("Apple", group: "a.com", versions: versions))
-      .map { $0.storage.served(stored) }
+      .map { $0.read(stored) }
     #expect(served.map { $0["apiVersion"] } == ["a.com/v2", "a.com/v1"])
     #expect(served.map { $0["spec"] } == [["colour": "red"], stored["spec"]])
     #expect(served.allSatisfy { $0["metadata"] == ["name": "a"] })

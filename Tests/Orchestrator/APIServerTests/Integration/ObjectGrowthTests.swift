@@ -11,7 +11,7 @@ struct ObjectGrowthTests {
     GroupVersionKind(group: "example.com", version: "v1", kind: "Box"), plural: "boxes", isNamespaced: false)
   private static let filler: Value = Value(String(repeating: "x", count: 10_000))
 
-  /// `v1` has defaults; `v2`, in which objects are stored, has none.
+  /// `v1` has defaults; `v2`, in which objects are stored, has none at first.
   private static var definition: Value {
     func version(_ name: String, hasDefaults: Bool) -> Value {
       var (text, colour): (Value, Value) = (["type": "string"], ["type": "string"])
@@ -82,6 +82,16 @@ struct ObjectGrowthTests {
         "/apis/example.com/v2/boxes",
         Value.object(["metadata": ["name": Value(name)], "items": empties(count)]).jsonString)
     }
+    // A read applies the defaults of the stored version, and no others.
+    func selected() async throws -> [String] {
+      let answer = try await server.ask("/apis/example.com/v1/boxes?fieldSelector=colour=red,metadata.name=a")
+      return try Value(json: answer.body)["items"].elements.compactMap { $0["metadata"]["name"].string }
+    }
+    #expect(try await selected() == [])
+    var versions: Value = Self.definition["spec"]["versions"]
+    versions[1]["schema"] = versions[0]["schema"]
+    try await client.patch(
+      .customResourceDefinitions, name: "boxes.example.com", .merge, ["spec": ["versions": versions]])
     // The list is 5 MB, of objects that are stored in 5 KB.
     let table = "application/json;as=Table;g=meta.k8s.io;v=v1"
     for type in ["application/json", "application/yaml", table] {
@@ -92,11 +102,7 @@ struct ObjectGrowthTests {
       let isDefaulted = boxes.map { $0["items"][249]["text"] == Self.filler }
       #expect(answer.field("content-length") == nil && isDefaulted == [true, true, false], "\(type)")
     }
-    // A selector sees the defaults of the requested version, and no others.
-    for (version, names) in [("v1", ["a"]), ("v2", [])] {
-      let answer = try await server.ask("/apis/example.com/\(version)/boxes?fieldSelector=colour=red,metadata.name=a")
-      #expect(try Value(json: answer.body)["items"].elements.compactMap { $0["metadata"]["name"].string } == names)
-    }
+    #expect(try await selected() == ["a"])
     try await client.delete(Self.boxes, name: "huge")
   }
 

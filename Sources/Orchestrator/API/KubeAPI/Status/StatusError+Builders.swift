@@ -77,13 +77,6 @@ extension StatusError {
       details: Details(group: resource.group, kind: resource.resource))
   }
 
-  /// The definition of a custom kind is being deleted: there will be no new objects.
-  public static func ending(_ resource: GroupResource) -> StatusError {
-    var error = methodNotAllowed(resource, verb: "create")
-    error.message = "create not allowed while custom resource definition is terminating"
-    return error
-  }
-
   /// The path is known but not with this method, where no resource is involved.
   public static var methodNotAllowed: StatusError {
     StatusError(

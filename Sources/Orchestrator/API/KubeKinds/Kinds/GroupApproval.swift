@@ -29,22 +29,50 @@ enum GroupApproval: Equatable {
   ///
   /// - Parameter old: what it was before; who changes something else isn't asked again.
   static func problems(_ definition: Value, from old: Value? = nil) -> [FieldError] {
-    let group = definition["spec"]["group"].string ?? ""
-    guard protected.contains(where: { group == $0 || group.hasSuffix("." + $0) }) else { return [] }
+    guard isNeeded(by: definition) else { return [] }
     let approval = GroupApproval(definition)
     if let old, GroupApproval(old) == approval { return [] }
     let path = FieldPath("metadata").child("annotations").key(annotation)
-    let wanted = "protected groups must have approval annotation \(quoted(annotation))"
-    let source = ", see https://github.com/kubernetes/enhancements/pull/1111"
     switch approval {
     case .bypassed, .approved: return []
-    case .missing: return [.required(path, wanted + source)]
+    case .missing: return [.required(path, approval.explanation(definition).message)]
     case .invalid:
       let given = definition["metadata"]["annotations"][annotation]
-      return [
-        .invalid(
-          path, given, wanted + " with either a URL or a reason starting with \"unapproved\"" + source)
-      ]
+      return [.invalid(path, given, approval.explanation(definition).message)]
     }
+  }
+
+  private static func isNeeded(by definition: Value) -> Bool {
+    let group: String = definition["spec"]["group"].string ?? ""
+    return protected.contains { group == $0 || group.hasSuffix("." + $0) }
+  }
+
+  private func explanation(_ definition: Value) -> (reason: String, message: String) {
+    let text: String = definition["metadata"]["annotations"][Self.annotation].string ?? ""
+    let wanted: String = "protected groups must have approval annotation \(quoted(Self.annotation))"
+    let source: String = ", see https://github.com/kubernetes/enhancements/pull/1111"
+    switch self {
+    case .approved: return ("ApprovedAnnotation", "approved in \(text)")
+    case .bypassed: return ("UnapprovedAnnotation", "not approved: \(quoted(text))")
+    case .missing: return ("MissingAnnotation", wanted + source)
+    case .invalid:
+      return ("InvalidAnnotation", wanted + " with either a URL or a reason starting with \"unapproved\"" + source)
+    }
+  }
+
+  fileprivate static func note(in definition: inout Value, now: Timestamp) {
+    guard isNeeded(by: definition) else { return }
+    let approval: GroupApproval = GroupApproval(definition)
+    let (reason, message): (String, String) = approval.explanation(definition)
+    definition.setCondition(
+      "KubernetesAPIApprovalPolicyConformant", status: approval == .approved ? "True" : "False", reason: reason,
+      message: message, now: now)
+  }
+}
+
+extension CustomResourceDefinitionStrategy {
+  /// Says in the status of a definition in one of Kubernetes' own groups whether it is approved.
+  public static func noteApproval(of definition: inout Value, now: Timestamp) {
+    GroupApproval.note(in: &definition, now: now)
   }
 }

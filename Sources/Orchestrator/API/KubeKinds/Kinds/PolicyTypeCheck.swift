@@ -6,7 +6,7 @@ import KubeSchema
 ///
 /// A policy may be right for one kind and wrong for another, so that nothing is refused: its status has the warnings.
 /// Source: Kubernetes, "Validating Admission Policy", "Type checking".
-enum PolicyTypeCheck {
+package enum PolicyTypeCheck {
   private enum Limits {
     static let kinds = 10
     static let warnings = 100
@@ -15,13 +15,13 @@ enum PolicyTypeCheck {
   /// `status.typeChecking` of a policy.
   ///
   /// - Parameter scheme: the kinds that are known.
-  static func result(_ spec: Value, _ scheme: Scheme) -> Value {
+  package static func result(_ spec: Value, _ scheme: Scheme) -> Value {
     let kinds = kinds(spec["matchConstraints"]["resourceRules"].elements, scheme)
     let parameters = GroupVersionKind(of: spec["paramKind"]).flatMap(scheme.resource)
     let environments = kinds.map { kind in
-      let type = kind.schema.dataType
+      let type = kind.dataType
       var known: [AdmissionVariable: DataType] = [.object: type, .oldObject: type]
-      known[.params] = parameters?.schema.dataType
+      known[.params] = parameters?.dataType
       let environment = PolicyEnvironment(hasParameters: !spec["paramKind"].isNull, known)
       for variable in spec["variables"].elements { _ = environment.add(variable) }
       return (kind: kind.kind, environment: environment.full)
@@ -64,6 +64,14 @@ enum PolicyTypeCheck {
       }
     }
     return found.sorted { $0.key < $1.key }.map(\.value)
+  }
+}
+
+extension ResourceDefinition {
+  /// The type of objects, for expressions. Unlike a definition's own rules, a policy sees all of the metadata.
+  fileprivate var dataType: DataType {
+    let metadata: DataType? = SchemaCatalog.kubernetes.schema(named: "meta.v1.ObjectMeta")?.dataType
+    return structure?.objectType(schema.type.name, isObject: true, metadata: metadata) ?? schema.dataType
   }
 }
 

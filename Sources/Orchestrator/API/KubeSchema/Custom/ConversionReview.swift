@@ -13,15 +13,14 @@ public struct ConversionWebhook: Sendable {
   package static let reviewVersions = ["v1", "v1beta1"]
 
   /// Nil for a definition whose versions differ in nothing but their name.
-  init?(_ definition: CustomResourceDefinitionView) {
+  init?(_ definition: CustomResourceDefinitionView, storage: StructuralSchema?) {
     let conversion = definition.object["spec"]["conversion"]
     guard conversion["strategy"] == "Webhook" else { return nil }
     client = conversion["webhook"]["clientConfig"]
     reviewVersion = conversion["webhook"]["conversionReviewVersions"].strings.first {
       Self.reviewVersions.contains($0)
     }
-    let stored = definition.versions.first { $0["storage"] == true }
-    storage = StructuralSchema(stored?["schema"]["openAPIV3Schema"] ?? .null)
+    self.storage = storage ?? StructuralSchema(.null)
   }
 }
 

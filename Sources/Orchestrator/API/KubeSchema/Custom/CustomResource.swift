@@ -20,26 +20,32 @@ public enum CustomResource {
     guard view.condition("Established")?["status"] != "False",
       let version = view.versions.first(where: { $0["storage"] == true })
     else { return nil }
-    return resource(view, version, ConversionWebhook(view))
+    return resource(view, version, CustomVersions(view, isForStrandedObjects: false))
   }
 
   /// The resources of a definition, one for each version that is served, in the order of preference; none where another
   /// kind has its names.
   public static func resources(of definition: Value) -> [ResourceDefinition] {
+    resources(of: definition, isForStrandedObjects: false)
+  }
+
+  static func resources(of definition: Value, isForStrandedObjects: Bool) -> [ResourceDefinition] {
     let view = CustomResourceDefinitionView(definition)
     if view.condition("Established")?["status"] == "False" { return [] }
-    let webhook = ConversionWebhook(view)
+    let versions: CustomVersions = CustomVersions(view, isForStrandedObjects: isForStrandedObjects)
     return view.versions.filter { $0["served"] == true }
       .sorted { isPreferred($0["name"].string ?? "", to: $1["name"].string ?? "") }
-      .map { resource(view, $0, webhook) }
+      .map { resource(view, $0, versions) }
   }
 
   private static func resource(
-    _ view: CustomResourceDefinitionView, _ version: Value, _ webhook: ConversionWebhook?
+    _ view: CustomResourceDefinitionView, _ version: Value, _ versions: CustomVersions
   ) -> ResourceDefinition {
     let name = version["name"].string ?? ""
     let kind = GroupVersionKind(group: view.group, version: name, kind: view.kind)
-    let structure = StructuralSchema(version["schema"]["openAPIV3Schema"])
+    let declared: StructuralSchema = versions.schema(of: kind.apiVersion) ?? StructuralSchema(.null)
+    let structure: StructuralSchema =
+      versions.isForStrandedObjects ? StructuralSchema(declared.source, keepsUnknownEverywhere: true) : declared
     let names = view.names
     let hasStatus = !version["subresources"]["status"].isNull
     let catalog = structure.catalog(of: kind, listKind: view.listKind)
@@ -59,10 +65,11 @@ public enum CustomResource {
       kind: kind, plural: view.plural, singular: names["singular"].string,
       shortNames: names["shortNames"].strings, categories: names["categories"].strings,
       isNamespaced: view.isNamespaced, storagePrefix: view.storagePrefix,
-      storage: storage(view, kind, webhook, structure), verbs: served, subresources: subresources, schema: schema,
+      storage: storage(view, kind, versions), verbs: served, subresources: subresources, schema: schema,
       selectableFields: version["selectableFields"].elements.compactMap(selectableField),
       printer: printer(version["additionalPrinterColumns"].elements),
-      strategy: CustomResourceStrategy(structure: structure, hasStatus: hasStatus, scale: scale),
+      strategy: CustomResourceStrategy(
+        structure: structure, hasStatus: hasStatus, scale: scale, hasDefaults: !versions.isForStrandedObjects),
       listKind: view.listKind, scale: Scale(scale), structure: structure, deprecation: deprecation(of: version, view))
   }
 
@@ -78,35 +85,24 @@ public enum CustomResource {
     return "\(title(name)) is deprecated" + (better.map { "; use \(title($0))" } ?? "")
   }
 
-  /// All versions differ in nothing but their name, unless a webhook converts.
-  ///
-  /// Defaults are filled in when objects are read, too: one that is stored may be older than a default. What only
-  /// another version knows isn't shown: it would be an unknown field where the object is written back.
+  /// Without a webhook, a conversion changes nothing but the version's name. `CustomVersions` prunes and defaults.
   private static func storage(
-    _ view: CustomResourceDefinitionView, _ kind: GroupVersionKind, _ webhook: ConversionWebhook?,
-    _ structure: StructuralSchema
+    _ view: CustomResourceDefinitionView, _ kind: GroupVersionKind, _ versions: CustomVersions
   ) -> StorageForm {
     let stored = GroupVersionKind(group: kind.group, version: view.storageVersion, kind: kind.kind)
-    if let webhook { return StorageForm(kind: stored, webhook: webhook) }
-    let hasDefaults = structure.hasDefaults
-    guard view.versions.count > 1 || hasDefaults else { return StorageForm(kind: stored) }
-    let isLikeOthers = view.versions.allSatisfy { $0["schema"]["openAPIV3Schema"] == structure.source }
-    return StorageForm(
-      kind: stored,
-      encode: { object in
-        var object = object
-        object["apiVersion"] = Value(stored.apiVersion)
+    let webhook: ConversionWebhook? = ConversionWebhook(view, storage: versions.schema(of: stored.apiVersion))
+    if webhook != nil || view.versions.count == 1 {
+      return StorageForm(kind: stored, webhook: webhook, versions: versions)
+    }
+    func rename(to apiVersion: String) -> @Sendable (Value) -> Value {
+      return { (object: Value) -> Value in
+        var object: Value = object
+        object["apiVersion"] = Value(apiVersion)
         return object
-      },
-      decode: { object in
-        var object = object
-        object["apiVersion"] = Value(kind.apiVersion)
-        if !isLikeOthers { structure.dropUnknown(&object) }
-        guard hasDefaults else { return object }
-        // An object that a later default would make too large is served as it is stored, so it can still be deleted.
-        var defaulted = object
-        return structure.applyDefaults(&defaulted) ? defaulted : object
-      })
+      }
+    }
+    return StorageForm(
+      kind: stored, encode: rename(to: stored.apiVersion), decode: rename(to: kind.apiVersion), versions: versions)
   }
 
   private static func selectableField(_ field: Value) -> SelectableField? {

@@ -11,9 +11,12 @@ struct CustomResourceStrategy: ResourceStrategy {
   /// Where the scale subresource finds its numbers: `.spec.replicas`.
   private let replicaPaths: [String]
   private let selectorPath: String?
+  /// False for stranded objects (`CustomVersions`).
+  private let hasDefaults: Bool
 
   /// - Parameter scale: `subresources.scale` of the version.
-  init(structure: StructuralSchema, hasStatus: Bool, scale: Value = .null) {
+  init(structure: StructuralSchema, hasStatus: Bool, scale: Value = .null, hasDefaults: Bool = true) {
+    self.hasDefaults = hasDefaults
     replicaPaths = ["specReplicasPath", "statusReplicasPath"].compactMap { scale[$0].string }
     selectorPath = scale["labelSelectorPath"].string
     self.structure = structure
@@ -21,7 +24,9 @@ struct CustomResourceStrategy: ResourceStrategy {
     rules = LazySchemaRules(structure)
   }
 
-  func applyDefaults(_ object: inout Value) { structure.applyDefaults(&object) }
+  func applyDefaults(_ object: inout Value) {
+    if hasDefaults { structure.applyDefaults(&object) }
+  }
 
   func prepareForCreate(_ object: inout Value) {
     object["metadata"]["generation"] = 1
@@ -50,8 +55,7 @@ struct CustomResourceStrategy: ResourceStrategy {
 
   private func validate(_ object: Value, from old: Value?) -> [FieldError] {
     let errors =
-      structure.validate(object, .root, from: old) + replicaProblems(object, from: old)
-      + selectorProblems(object, from: old)
+      schemaProblems(object, from: old) + replicaProblems(object, from: old) + selectorProblems(object, from: old)
     guard let rules = rules.value else { return errors }
     // Rules rely on what the schema says.
     guard errors.contains(where: \.hidesOthers) else {
@@ -63,6 +67,15 @@ struct CustomResourceStrategy: ResourceStrategy {
         "some validation rules were not checked because the object was invalid; correct the existing errors to "
           + "complete validation")
     ]
+  }
+
+  private func schemaProblems(_ object: Value, from old: Value?) -> [FieldError] {
+    func isDuplicate(_ error: FieldError) -> Bool { error.type == .duplicate }
+    let errors: [FieldError] = structure.validate(object, .root, from: old)
+    // A list may have become a set or a map after the object was stored. Such an object must stay editable.
+    guard let old, errors.contains(where: isDuplicate), structure.validate(old, .root).contains(where: isDuplicate)
+    else { return errors }
+    return errors.filter { !isDuplicate($0) }
   }
 
   /// A Scale's selector is a string.

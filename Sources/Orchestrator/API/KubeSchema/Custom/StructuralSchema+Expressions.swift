@@ -56,9 +56,11 @@ extension StructuralSchema {
     }
   }
 
-  private func objectType(_ name: String, isObject: Bool) -> DataType {
+  /// - Parameter metadata: the type of that field, for expressions that see more than the names in it.
+  package func objectType(_ name: String, isObject: Bool, metadata: DataType? = nil) -> DataType {
     .object(
       ObjectType(name) { [self] field in
+        if field == "metadata", let metadata { return metadata }
         let own = FieldEscape.unescape(field)
         guard FieldEscape.escape(own) == field || FieldEscape.words.contains(field),
           let schema = visible(own, isObject: isObject)

@@ -40,11 +40,13 @@ public final class StructuralSchema: Sendable {
   package let source: Value
 
   /// `Value.Limits.nestingDepth` bounds the recursion, here and in every walk over the schema.
-  public init(_ source: Value) {
+  ///
+  /// - Parameter keepsUnknownEverywhere: no level of an object is pruned, whatever the schema says.
+  public init(_ source: Value, keepsUnknownEverywhere: Bool = false) {
     self.source = source
     func nested(_ value: Value) -> StructuralSchema? {
       guard case .object = value else { return nil }
-      return StructuralSchema(value)
+      return StructuralSchema(value, keepsUnknownEverywhere: keepsUnknownEverywhere)
     }
     let isIntOrString = source["x-kubernetes-int-or-string"] == true
     form = isIntOrString ? .intOrString : source["type"].string.flatMap(Form.init) ?? .any
@@ -61,7 +63,7 @@ public final class StructuralSchema: Sendable {
     not = nested(source["not"])
     // Without a type there is nothing to measure fields by.
     keepsUnknown =
-      source["x-kubernetes-preserve-unknown-fields"] == true
+      keepsUnknownEverywhere || source["x-kubernetes-preserve-unknown-fields"] == true
       || source["additionalProperties"] == true || form == .any
     isEmbedded = source["x-kubernetes-embedded-resource"] == true
     isNullable = source["nullable"] == true
@@ -162,12 +164,6 @@ public final class StructuralSchema: Sendable {
   }
 
   // MARK: Defaults
-
-  /// Whether there is anything to fill in, here or below.
-  var hasDefaults: Bool {
-    if !preset.isNull || properties.contains(where: { $0.schema.hasDefaults }) { return true }
-    return items?.hasDefaults == true || additional?.hasDefaults == true
-  }
 
   /// What is wrong with the value that stands for a missing one: it must be what the schema wants of any other.
   package func presetProblems(_ path: FieldPath) -> [FieldError] {

@@ -139,15 +139,18 @@ public struct StorageForm: Sendable {
   /// Who converts what is in another version than is wanted. Whoever reads or writes such objects asks it first; the
   /// functions below then have nothing to do.
   public let webhook: ConversionWebhook?
+  /// Of a custom resource. Its objects are also pruned and defaulted when they are read: see `ResourceDefinition.read`.
+  public let versions: CustomVersions?
 
   public init(
     kind: GroupVersionKind, encode: (@Sendable (Value) -> Value)? = nil,
-    decode: (@Sendable (Value) -> Value)? = nil, webhook: ConversionWebhook? = nil
+    decode: (@Sendable (Value) -> Value)? = nil, webhook: ConversionWebhook? = nil, versions: CustomVersions? = nil
   ) {
     self.kind = kind
     self.encode = encode
     self.decode = decode
     self.webhook = webhook
+    self.versions = versions
   }
 
   public var isIdentity: Bool { encode == nil && decode == nil }

@@ -81,12 +81,14 @@ public struct StorageLayout: Sendable {
   }
 
   /// What field selectors may ask of an object stored below a prefix, over all resources that share it.
-  public func fields(of value: Value, prefix: String) -> FieldValues {
+  ///
+  /// - Parameter isConverted: the object comes from a conversion webhook, so it gets no defaults.
+  public func fields(of value: Value, prefix: String, isConverted: Bool = false) -> FieldValues {
     guard let place = places[prefix], !place.names.isEmpty else { return [:] }
     var values: [String] = []
     values.reserveCapacity(place.names.count)
     for resource in place.selecting {
-      let served = resource.storage.served(value)
+      let served = isConverted ? value : resource.read(value)
       for field in resource.selectableFields { values.append(field.value(in: served)) }
     }
     return FieldValues(names: place.names, values: values)

@@ -1,6 +1,7 @@
 import EtcdTransport
 import HostEnvironment
 import KubeAPI
+import KubeClient
 import KubeKinds
 import KubeSchema
 import Logging
@@ -102,6 +103,18 @@ struct CustomKindCleaner: Sendable {
       let found = try await reader.stored(at: definition.key, of: definitions)
       return found?.uid == definition.uid ? found : nil
     }
+    /// Sets the condition `Terminating`, and returns the definition as it is then; nil if another write came first.
+    func report(
+      _ status: String, _ reason: String, _ message: String, in old: StoredObject
+    ) async throws(StatusError) -> StoredObject? {
+      var object: Value = old.value
+      guard object.setCondition("Terminating", status: status, reason: reason, message: message, now: .now) else {
+        return old
+      }
+      let written = try await pipeline.update(old, to: object, of: definitions, subresource: "status", WriteOptions())
+      guard case .stored(let stored)? = written else { return nil }
+      return stored
+    }
     if let resource = CustomResource.stored(by: definition.value),
       Scheme.builtIn.resource(resource.groupResource) == nil
     {
@@ -115,9 +128,20 @@ struct CustomKindCleaner: Sendable {
           key: object.key, name: object.name, of: resource, options, WriteOptions())
       }
       let page = try await lister.page(resource, namespace: "", ListOptions())
-      if !page.objects.isEmpty { return false }
+      if !page.objects.isEmpty {
+        guard let old: StoredObject = try await current() else { return true }
+        _ = try await report("True", "InstanceDeletionInProgress", "CustomResource deletion is in progress", in: old)
+        return false
+      }
     }
-    guard let old = try await current() else { return true }
+    guard var old = try await current() else { return true }
+    // Other finalizers keep the definition, so their controllers can learn that its objects are gone.
+    let finalizers: [String] = old.value["metadata"]["finalizers"].strings
+    if finalizers.contains(where: { $0 != CustomResourceDefinitionStrategy.finalizer }) {
+      guard let reported = try await report("False", "InstanceDeletionCompleted", "removed all instances", in: old)
+      else { return false }
+      old = reported
+    }
     var object = old.value
     object["metadata"]["finalizers"] = Value(
       object["metadata"]["finalizers"].strings.filter {

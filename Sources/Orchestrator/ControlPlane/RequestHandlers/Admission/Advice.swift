@@ -1,6 +1,7 @@
 import CommonKinds
 import IngressRules
 import KubeAPI
+import KubeKinds
 import KubeSchema
 
 extension Admission {
@@ -29,6 +30,9 @@ extension Admission {
       guard old.isNull else { return }
       warnings.add(Self.hostnameProblems(name, "the Pod's hostname") + PodWarnings.about(object))
       return
+    }
+    if resource.kind.group == "apiextensions.k8s.io" {
+      return warnings.add(SchemaFormats.warnings(about: object, from: old))
     }
     if resource.groupResource == GroupResource(group: "networking.k8s.io", resource: "ingresses") {
       let annotation = "kubernetes.io/ingress.class"

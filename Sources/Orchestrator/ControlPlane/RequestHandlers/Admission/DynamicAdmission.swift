@@ -102,7 +102,7 @@ final class DynamicAdmission: Sendable {
     guard let author = options.author else { return }
     _ = try await review(resource, options.warnings) {
       var request = AdmissionRequest(
-        .null, from: resource.storage.served(old.value), of: resource, "", in: old.namespace, options, by: author)
+        .null, from: resource.read(old.value), of: resource, "", in: old.namespace, options, by: author)
       request.options = deletion.value(with: options)
       request.isOfCollection = deletion.isOfCollection
       return request

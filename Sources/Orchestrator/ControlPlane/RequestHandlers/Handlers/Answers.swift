@@ -45,7 +45,7 @@ struct Answers: Sendable {
   func object(
     _ object: StoredObject, of resource: ResourceDefinition, status: Int = 200
   ) -> HTTPResponse {
-    if format == AnswerFormat(), resource.storage.isIdentity {
+    if format == AnswerFormat(), object.isServed(by: resource) {
       var text: [UInt8] = []
       text.reserveCapacity(object.packed.count + 1)
       object.packed.append(to: &text)
@@ -55,7 +55,7 @@ struct Answers: Sendable {
     if let form = protobufForm(of: resource) {
       return bytes(form.body(object.message(in: form, servedBy: resource.storage)), status: status)
     }
-    return value(resource.storage.served(object.value), printedBy: resource.printer, status: status)
+    return value(object.value(servedBy: resource), printedBy: resource.printer, status: status)
   }
 
   /// An object that was just written. A conversion webhook may have to bring it into the request's version first.
@@ -81,19 +81,15 @@ struct Answers: Sendable {
     return plain(status, status: 201)
   }
 
-  /// A list.
+  /// A list of objects that the resource serves as they are, or in protobuf.
   func list(
-    _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value
+    _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value, _ items: ListItems
   ) -> HTTPResponse {
-    if format == AnswerFormat(), resource.storage.isIdentity {
-      return bytes(listJSON(objects, of: resource, metadata: metadata), status: 200)
-    }
     if let form = protobufForm(of: resource) {
       let messages = objects.map { $0.message(in: form, servedBy: resource.storage) }
       return bytes(form.list(messages, metadata: metadata), status: 200)
     }
-    return list(
-      objects.map { resource.storage.served($0.value) }, of: resource, metadata: metadata)
+    return bytes(listJSON(objects, of: resource, metadata: metadata, items), status: 200)
   }
 
   /// A list of objects in their served form.
@@ -103,7 +99,8 @@ struct Answers: Sendable {
     if let form = protobufForm(of: resource) {
       return bytes(form.list(values.map { form.message(json: $0.json) }, metadata: metadata), status: 200)
     }
-    return list(items: values.map { item($0, of: resource) }, of: resource, metadata: metadata)
+    let items: ListItems = ListItems(of: resource)
+    return list(items: values.map { item($0, of: resource, items) }, of: resource, metadata: metadata)
   }
 
   /// A list response from values that `item` has returned.
@@ -112,9 +109,9 @@ struct Answers: Sendable {
   }
 
   /// An object in its served form as a list has it: whole, as its metadata, or as a table's row.
-  func item(_ value: Value, of resource: ResourceDefinition) -> Value {
+  func item(_ value: Value, of resource: ResourceDefinition, _ items: ListItems) -> Value {
     switch format.form {
-    case .object: value
+    case .object: items.item(value)
     case .partialMetadata: value.partialMetadata
     case .table: resource.printer.row(value, include: include, now: now())
     }
@@ -146,13 +143,13 @@ struct Answers: Sendable {
 
   /// A list's JSON, made of the objects' own bytes.
   private func listJSON(
-    _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value
+    _ objects: [StoredObject], of resource: ResourceDefinition, metadata: Value, _ items: ListItems
   ) -> [UInt8] {
     var bytes = listBeginning(of: resource, metadata: metadata)
     bytes.reserveCapacity(objects.reduce(bytes.count + 3) { $0 + $1.packed.count + 1 })
     for (index, object) in objects.enumerated() {
       if index > 0 { bytes.append(UInt8(ascii: ",")) }
-      object.packed.append(to: &bytes)
+      items.append(object, to: &bytes)
     }
     bytes.append(contentsOf: "]}\n".utf8)
     return bytes
@@ -167,8 +164,8 @@ struct Answers: Sendable {
   func appendEventObject(
     _ object: StoredObject, of resource: ResourceDefinition, hasColumns: Bool, to bytes: inout [UInt8]
   ) {
-    if format.form == .object, resource.storage.isIdentity { return object.packed.append(to: &bytes) }
-    bytes += convert(resource.storage.served(object.value), resource.printer, hasColumns: hasColumns).json
+    if format.form == .object, object.isServed(by: resource) { return object.packed.append(to: &bytes) }
+    bytes += convert(object.value(servedBy: resource), resource.printer, hasColumns: hasColumns).json
   }
 
   func convert(_ value: Value, _ printer: TablePrinter, hasColumns: Bool) -> Value {

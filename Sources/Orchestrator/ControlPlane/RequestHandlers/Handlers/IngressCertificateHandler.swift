@@ -27,7 +27,7 @@ struct IngressCertificateHandler: Sendable {
       prefix: call.resource.storageKeyPrefix(), namespace: call.namespace.isEmpty ? nil : call.namespace)
     return try Answers(call.request, now: environment.now).list(
       secrets.filter(options.matches).compactMap(shown), of: call.resource,
-      metadata: ["resourceVersion": Value(String(revision.rawValue))])
+      metadata: ["resourceVersion": Value(String(revision.rawValue))], ListItems(of: call.resource, for: call.request))
   }
 
   private func watch(_ call: ResourceCall, _ options: ListOptions) throws(StatusError) -> HTTPResponse {

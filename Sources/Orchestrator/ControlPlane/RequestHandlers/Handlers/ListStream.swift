@@ -19,6 +19,7 @@ struct ListStream: Sendable {
   private let resource: ResourceDefinition
   private let metadata: Value
   private let answers: Answers
+  private let items: ListItems
   /// Nil for JSON.
   private let protobuf: ProtobufForm?
   /// Encoded beforehand, while the request has its seat: the list begins with their length.
@@ -33,11 +34,16 @@ struct ListStream: Sendable {
     self.metadata = metadata
     self.answers = answers
     resource = call.resource
+    items = ListItems(of: call.resource, for: call.request)
     protobuf = answers.protobufForm(of: call.resource)
     messages = protobuf.map { form in objects.map { $0.message(in: form, servedBy: call.resource.storage) } } ?? []
     isCompressed = AnswerEncoding.takesGzip(call.request.fields)
     isIndented = AnswerEncoding.isForPeople(call.request)
-    isStoredJSON = answers.format == AnswerFormat() && call.resource.storage.isIdentity && !isIndented
+    func areServed() -> Bool {
+      guard call.resource.structure != nil else { return call.resource.storage.isIdentity }
+      return objects.allSatisfy { $0.isServed(by: call.resource) }
+    }
+    isStoredJSON = !isIndented && answers.format == AnswerFormat() && areServed()
   }
 
   /// The answer with a list: whole where it is short, and otherwise streamed. A streamed list in YAML is JSON.
@@ -47,7 +53,7 @@ struct ListStream: Sendable {
     let stream = ListStream(objects, call, metadata: metadata, answers)
     if stream.protobuf != nil || stream.isStoredJSON {
       let isLong = objects.reduce(0) { $0 + $1.packed.count } > Limits.listBytes
-      return isLong ? stream.response : answers.list(objects, of: call.resource, metadata: metadata)
+      return isLong ? stream.response : answers.list(objects, of: call.resource, metadata: metadata, stream.items)
     }
     // The stored size says nothing here: defaults and columns are added as objects are read.
     var items: [Value] = []
@@ -62,7 +68,7 @@ struct ListStream: Sendable {
   }
 
   private func item(_ object: StoredObject) -> Value {
-    answers.item(resource.storage.served(object.value), of: resource)
+    answers.item(object.value(servedBy: resource), of: resource, items)
   }
 
   private func json(of object: StoredObject) -> [UInt8] {
@@ -93,7 +99,7 @@ struct ListStream: Sendable {
         protobuf.appendItem(messages[index], to: &piece)
       } else {
         if index > 0 { piece.append(UInt8(ascii: ",")) }
-        if isStoredJSON { objects[index].packed.append(to: &piece) } else { piece += json(of: objects[index]) }
+        if isStoredJSON { items.append(objects[index], to: &piece) } else { piece += json(of: objects[index]) }
       }
       if piece.count >= Limits.pieceBytes { try await send(isLast: false) }
     }

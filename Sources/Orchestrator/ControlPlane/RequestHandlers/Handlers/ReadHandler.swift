@@ -61,6 +61,7 @@ struct ReadHandler: Sendable {
       return answers.plain(status, status: error.code)
     }
     var objects: [StoredObject] = page.objects
+    try await reader.checkStranded(objects, call)
     if answers.format.form != .partialMetadata || !call.request.target.isTrue(APIClient.unconvertedParameter) {
       objects = try await reader.converter.served(objects, as: call.resource)
     }

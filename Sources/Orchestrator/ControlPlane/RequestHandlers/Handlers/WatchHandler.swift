@@ -51,6 +51,17 @@ struct WatchHandler: Sendable {
     let namespace = call.namespace
     let stored = options.beforeConversion
     let filter: NodeReadFilter? = NodeReadFilter(call)
+    let definition: DefinitionWatch? = DefinitionWatch(of: call.resource, in: reader.cache)
+    if let definition {
+      switch start {
+      case .after(let revision):
+        if definition.hasChanged(since: revision) { return expired(options, events) }
+      case .now:
+        let objects: ArraySlice<StoredObject> =
+          reader.cache.list(prefix: prefix, namespace: namespace.isEmpty ? nil : namespace).objects
+        try await reader.checkStranded(objects.lazy.filter(stored.matches), call)
+      }
+    }
     let watcher = reader.cache.watch(
       prefix: prefix,
       bucket: options.bucket(namespace: namespace, isNamespaced: call.resource.isNamespaced),
@@ -59,22 +70,24 @@ struct WatchHandler: Sendable {
       (namespace.isEmpty || object.namespace == namespace) && stored.matches(object)
         && filter?.includes(object) != false
     }
-    guard let watcher else {
-      // Send the error as an event on an open stream: some clients look for it only there.
-      return events.response(lasting: .zero) { writer in
-        let error = StatusError.expired(
-          "too old resource version: \(options.revision?.rawValue ?? 0) (\(reader.cache.revision))")
-        try await writer.write(events.failure(error))
-      }
-    }
+    guard let watcher else { return expired(options, events) }
     let duration = options.timeout ?? Self.defaultDuration()
-    let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration)
+    let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration, definition: definition)
     // Check after the watcher is registered: an object that becomes undecryptable later then ends the watch.
     try reader.cache.checkDecrypted(
       prefix: prefix, namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))
     return events.response(lasting: duration) { writer in
       guard let filter else { return try await stream.run(writer) }
       try await stream.run(writer) { filter.shown($0) }
+    }
+  }
+
+  /// Sends the error as an event on an open stream: some clients look for it only there.
+  private func expired(_ options: ListOptions, _ events: WatchEvents) -> HTTPResponse {
+    events.response(lasting: .zero) { writer in
+      let error = StatusError.expired(
+        "too old resource version: \(options.revision?.rawValue ?? 0) (\(reader.cache.revision))")
+      try await writer.write(events.failure(error))
     }
   }
 

@@ -33,8 +33,14 @@ final class WatchStream: Sendable {
   private let duration: Duration
   /// The selectors, where they can be matched only after conversion.
   private let selection: ListOptions?
+  /// Nil for a built-in resource.
+  private let definition: DefinitionWatch?
 
-  init(_ watcher: Watcher, of reader: ObjectReader, events: WatchEvents, _ options: ListOptions, duration: Duration) {
+  init(
+    _ watcher: Watcher, of reader: ObjectReader, events: WatchEvents, _ options: ListOptions, duration: Duration,
+    definition: DefinitionWatch? = nil
+  ) {
+    self.definition = definition
     (cache, converter, prefix) = (reader.cache, reader.converter, events.resource.storageKeyPrefix())
     allowsBookmarks = options.allowsBookmarks
     sendsInitialEventsEnd = options.sendsInitialEvents == true && options.allowsBookmarks
@@ -53,14 +59,26 @@ final class WatchStream: Sendable {
     let loop = MultiThreadedEventLoopGroup.singleton.any()
     keepTime(until: .now + duration, on: loop, sendsBookmark: duration <= Limits.lastBookmark)
     let patience = cache.revision < watcher.start ? Task { await giveUpWaiting() } : nil
+    var following: Task<Void, Never>?
+    if let definition { following = Task { [watcher] in await definition.follow(ending: watcher) } }
     defer {
+      following?.cancel()
       patience?.cancel()
       watcher.end()
     }
     var isFirst = true
     var gathering = Limits.gathering.lowerBound
     var written = MonotonicTime.now - gathering
-    while var notices = await watcher.next() {
+    var isLast: Bool = false
+    while !isLast, var notices = await watcher.next() {
+      if let end: Revision = definition?.end {
+        // Events from before the change still go out, such as the deletions that precede a definition's removal.
+        watcher.end()
+        if let first: Int = notices.firstIndex(where: { $0.revision >= end }) {
+          notices.removeSubrange(first...)
+          isLast = true
+        }
+      }
       if let filter {
         notices = notices.compactMap(filter)
         if notices.isEmpty { continue }
@@ -161,6 +179,13 @@ extension Watcher.Notice {
     case .object(_, let object): [object]
     case .change(let previous, let object): [previous, object]
     case .bookmark: []
+    }
+  }
+
+  fileprivate var revision: Revision {
+    switch self {
+    case .object(_, let object), .change(_, let object): object.revision
+    case .bookmark(let revision, _): revision
     }
   }
 

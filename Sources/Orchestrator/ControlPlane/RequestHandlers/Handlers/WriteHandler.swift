@@ -95,7 +95,6 @@ final class WriteHandler: Sendable {
 
   /// An update or apply that finds no object creates one, and needs the permission to create.
   func checkMayCreate(_ call: ResourceCall) async throws(StatusError) {
-    if call.resource.isEnding { throw .ending(call.resource.groupResource) }
     var info = call.info
     info.verb = "create"
     guard let refusal = await authorizer.refusal(of: info, by: call.user) else { return }

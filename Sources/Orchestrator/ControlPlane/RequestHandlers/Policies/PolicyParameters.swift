@@ -65,6 +65,6 @@ struct PolicyParameters: Sendable {
     try cache.checkDecrypted(prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : "")
     let stored = cache.list(prefix: resource.storageKeyPrefix(), namespace: resource.isNamespaced ? namespace : nil)
     return try await converter.served(Array(stored.objects), as: resource)
-      .filter { selector.matches($0.labels) }.map { resource.storage.served($0.value) }
+      .filter { selector.matches($0.labels) }.map { $0.value(servedBy: resource) }
   }
 }

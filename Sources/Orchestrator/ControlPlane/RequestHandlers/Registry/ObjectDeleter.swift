@@ -66,8 +66,8 @@ package struct ObjectDeleter: Sendable {
         continue
       }
       // Write the object back in its stored form: marking it for deletion is the same in every API version.
-      let outcome = try await writer.put(
-        resource.storage.served(object), of: resource, key: old.key, expected: old.revision, options)
+      let marked: Value = resource.storage.versions?.normalized(object) ?? resource.storage.served(object)
+      let outcome = try await writer.put(marked, of: resource, key: old.key, expected: old.revision, options)
       switch outcome {
       case .done(let stored): return attempts.finish(.stored(stored))
       case .conflict, .taken: continue
@@ -101,6 +101,7 @@ package struct ObjectDeleter: Sendable {
         object["metadata"]["finalizers"] = finalizers.isEmpty ? .null : Value(finalizers)
       }
     }
+    let generation: Value = object["metadata"]["generation"]
     let isMarked = !object["metadata"]["deletionTimestamp"].isNull
     if !isMarked || deletion.gracePeriodSeconds != nil { object.scheduleDeletion(graceSeconds: grace, now: now) }
     if !isMarked {
@@ -109,7 +110,12 @@ package struct ObjectDeleter: Sendable {
         object["metadata"].remove("deletionGracePeriodSeconds")
       }
       if resource.kind.kind == "CustomResourceDefinition", resource.kind.group == "apiextensions.k8s.io" {
-        object["metadata"]["finalizers"].append(Value(CustomResourceDefinitionStrategy.finalizer))
+        // Kubernetes marks a definition by its own rule, which sets no grace period and counts no generation.
+        object["metadata"]["generation"] = generation
+        object["metadata"].remove("deletionGracePeriodSeconds")
+        if !finalizers.contains(CustomResourceDefinitionStrategy.finalizer) {
+          object["metadata"]["finalizers"].append(Value(CustomResourceDefinitionStrategy.finalizer))
+        }
         object.setCondition(
           "Terminating", status: "True", reason: "InstanceDeletionPending",
           message: "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon", now: now)

@@ -52,6 +52,7 @@ package final class ObjectReader: Sendable {
   /// The object that a request names as the store has it now, in the request's version.
   func current(_ call: ResourceCall) async throws(StatusError) -> StoredObject? {
     guard let object = try await stored(at: call.key, of: call.resource) else { return nil }
+    if call.resource.structure != nil { try await checkStranded([object], call) }
     return try await converter.served(object, as: call.resource)
   }
 
@@ -64,11 +65,11 @@ package final class ObjectReader: Sendable {
     guard let definition = scheme().resource(GroupResource(group: group, resource: plural)) else { return nil }
     let key = definition.storageKey(namespace: namespace, name: name)
     if let object = cache.get(key: key, prefix: definition.storageKeyPrefix()) {
-      return definition.storage.served(cache.readValues.value(of: object))
+      return definition.read(cache.readValues.value(of: object))
     }
     let found = try await storing { () throws(StoreError) in try await store.get(key).record }
     guard let record = found else { return nil }
-    return definition.storage.served(try record.parsed())
+    return definition.read(try record.parsed())
   }
 
   package static let nodePrefix: String =

@@ -38,7 +38,8 @@ package struct Registry: Sendable {
       certificateSigner: CertificateSignerAdmission(roles: roles),
       claimStatus: ClaimStatusAdmission(roles: roles, plugins: plugins),
       escalation: EscalationCheck(roles: roles, reader: reader),
-      naming: CustomResourceNaming(cache: cache, now: environment.now), allocator: allocator, environment: environment)
+      naming: CustomResourceNaming(cache: cache, now: environment.now), allocator: allocator, scheme: scheme,
+      environment: environment)
 
     pipeline = WritePipeline(
       admission: admission, quotas: ResourceQuotaAdmission(reader: reader), reader: reader, writer: writer,

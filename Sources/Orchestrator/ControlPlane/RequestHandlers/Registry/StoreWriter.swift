@@ -55,11 +55,19 @@ final class StoreWriter: Sendable {
   }
 
   /// Writes an object if its key is at the expected revision.
+  ///
+  /// - Parameter replaced: the object that an update replaces. Only a custom resource's stored form shows whether an
+  ///   update changes it. If it doesn't, nothing is written, and the outcome has `replaced.original`.
   func put(
     _ object: Value, of resource: ResourceDefinition, key: String, expected: Revision,
-    _ options: WriteOptions, companions: [StoreSwap.Companion] = []
+    _ options: WriteOptions, companions: [StoreSwap.Companion] = [], replacing replaced: StoredObject? = nil
   ) async throws(StatusError) -> Outcome {
-    let form = try await converter.stored(resource.storage.stored(object), of: resource).storedForm
+    let form = try await converter.stored(object, of: resource, replacing: replaced).storedForm
+    if resource.structure != nil, let original: StoredObject = replaced?.original, companions.isEmpty,
+      original.value.storedForm == form, try await !isStale(original)
+    {
+      return .done(original)
+    }
     // managedFields nest deeper than the object, so a body just within the limit may exceed it now.
     guard let bytes = form.json(nestedAtMost: Value.Limits.objectDepth) else { throw .badRequest("exceeded max depth") }
     let record: [UInt8] = try Self.record(of: form, json: bytes)

@@ -87,12 +87,15 @@ package final class ResourceRouter: Sendable {
     if isNamespaceTooMuch || (isNamespaceMissing && needsNamespace) || hasRest {
       throw .unknownPath
     }
-    let call = ResourceCall(
+    var call = ResourceCall(
       request: request, info: info, user: user, resource: resource, warnings: warnings)
+    if resource.structure != nil { call = reader.adaptedToStrandedObject(call) }
     if let node = user.nodeName { try await nodeRestriction.checkWrite(by: node, call) }
     guard info.subresource.isEmpty else { return try await dispatchSubresource(call) }
-    if info.verb == "create", resource.isEnding { throw .ending(resource.groupResource) }
-    guard resource.verbs.contains(info.verb) else { throw notAllowed(call) }
+    // Admission refuses a create while the definition is being deleted, with the object's name.
+    guard resource.verbs.contains(info.verb) || (info.verb == "create" && resource.isEnding) else {
+      throw notAllowed(call)
+    }
     // A create must address a collection, and an update or a patch must name an object.
     let isMisplaced =
       info.verb == "create" ? !info.name.isEmpty : ["update", "patch"].contains(info.verb) && info.name.isEmpty

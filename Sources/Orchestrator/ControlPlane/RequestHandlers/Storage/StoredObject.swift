@@ -34,6 +34,10 @@ public final class StoredObject: Sendable {
   let messages = Mutex<[RecentMessages.Message]>([])
   /// What `NodeReadFilter` has made of the object, once a node has asked.
   let nodeExcerpt: Mutex<StoredObject?> = Mutex(nil)
+  /// Of a custom resource that was pruned, defaulted or converted for a client: the object as the store has it.
+  let source: StoredObject?
+  /// Of a custom resource, once it has been read.
+  let knownStanding: Mutex<Standing?> = Mutex(nil)
 
   /// Takes in a record.
   ///
@@ -61,6 +65,7 @@ public final class StoredObject: Sendable {
     namespace = metadata["namespace"].string ?? ""
     uid = metadata["uid"].string ?? ""
     revision = record.revision
+    source = nil
     self.fields = fields(value)
     let json = Self.splice(record.value, at: offset, revision: record.revision)
     (packed, labels) =
@@ -78,6 +83,7 @@ public final class StoredObject: Sendable {
     namespace = other.namespace
     uid = other.uid
     self.revision = revision
+    source = other.source
     labels = other.labels
     fields = other.fields
     let json: [UInt8] =
@@ -94,13 +100,17 @@ public final class StoredObject: Sendable {
     revision = other.revision
     labels = other.labels
     self.fields = fields
+    source = other.source
     packed = other.packed
   }
 
   /// An object in another version.
   ///
-  /// - Parameter fields: the selectable fields of `value`; nil where no selector will look at it.
-  init(_ other: StoredObject, as value: Value, fields: FieldValues? = nil) {
+  /// - Parameters:
+  ///   - fields: the selectable fields of `value`; nil where no selector will look at it.
+  ///   - isServed: `value` is a custom resource as its client gets it.
+  init(_ other: StoredObject, as value: Value, fields: FieldValues? = nil, isServed: Bool = false) {
+    source = isServed ? other.original : nil
     key = other.key
     name = other.name
     namespace = other.namespace

@@ -14,8 +14,9 @@ import Synchronization
 ///
 /// The store and the cache hold objects as they were written: in the definition's storage version, or in an older one
 /// until somebody writes them again. Whoever answers a client asks here first, at the edge: what comes back is in the
-/// client's version, and the pipeline behind it knows nothing of conversion. What is in that version already, as
-/// everything is that has no webhook, comes back as it is, without a look inside.
+/// client's version, and the pipeline behind it knows nothing of conversion. `CustomVersions` prunes and defaults
+/// before and after the webhook. In a list, objects that need no webhook come back as they are: their defaults can be
+/// large, so `StoredObject.value(servedBy:)` adds them while the response is written.
 ///
 /// A list goes in few questions, and so do the events of a watch that wait together. What was converted is
 /// remembered until the object or any definition changes: a patch reads its object several times, and many clients may
@@ -72,22 +73,26 @@ final class ObjectConverter: Sendable {
   func served(
     _ object: StoredObject, as resource: ResourceDefinition
   ) async throws(StatusError) -> StoredObject {
-    if resource.storage.webhook == nil { return object }
-    return try await served([object], as: resource)[0]
+    if resource.storage.versions == nil { return object }
+    let found: StoredObject = try await served([object], as: resource)[0]
+    return found.isServed(by: resource) ? found : StoredObject(found, as: resource.read(found.value), isServed: true)
   }
 
-  /// Objects as a resource serves them, in their order.
+  /// Objects in their order, with those converted that need the webhook.
   func served(
     _ objects: [StoredObject], as resource: ResourceDefinition
   ) async throws(StatusError) -> [StoredObject] {
-    if resource.storage.webhook == nil { return objects }
+    guard resource.storage.webhook != nil, let versions: CustomVersions = resource.storage.versions else {
+      return objects
+    }
     let version = resource.kind.apiVersion
-    let head = Self.head(of: resource.kind)
     var result = objects
     var places: [Int] = []
     let current = scheme()
     let definitions = current.revision
-    for (index, object) in objects.enumerated() where !object.json.starts(with: head) {
+    for (index, object) in objects.enumerated() where object.source == nil {
+      let stored: String = object.standing(in: versions).apiVersion
+      if stored == version || !versions.has(stored) { continue }
       if let known = remembered(object, version, definitions) {
         result[index] = known
         continue
@@ -95,10 +100,17 @@ final class ObjectConverter: Sendable {
       places.append(index)
     }
     for question in Self.questions(about: places, in: objects) {
-      let converted = try await convert(question.map { objects[$0].value }, to: resource, of: resource.storage)
+      // Defaults may make a question far larger than the stored objects. Past the bound, objects go without them.
+      var budget: Int = Limits.answerBytes
+      let asked: [Value] = question.map { (index: Int) -> Value in
+        let value: Value = budget < 0 ? objects[index].value : versions.normalized(objects[index].value)
+        budget -= value.jsonLength(upTo: max(budget, 0))
+        return value
+      }
+      let converted = try await convert(asked, to: resource, of: resource.storage)
       for (index, value) in zip(question, converted) {
-        let fields = current.storage.fields(of: value, prefix: resource.storageKeyPrefix())
-        result[index] = StoredObject(objects[index], as: value, fields: fields)
+        let fields = current.storage.fields(of: value, prefix: resource.storageKeyPrefix(), isConverted: true)
+        result[index] = StoredObject(objects[index], as: value, fields: fields, isServed: true)
         remember(result[index], for: objects[index], version, definitions)
       }
     }
@@ -118,12 +130,6 @@ final class ObjectConverter: Sendable {
       questions[questions.count - 1].append(place)
     }
     return questions
-  }
-
-  /// How the JSON of an object begins that is of a kind in a version, if this server wrote it.
-  private static func head(of kind: GroupVersionKind) -> [UInt8] {
-    let head: Value = ["kind": Value(kind.kind), "apiVersion": Value(kind.apiVersion)]
-    return head.json.dropLast() + [UInt8(ascii: ",")]
   }
 
   private func remembered(
@@ -152,11 +158,24 @@ final class ObjectConverter: Sendable {
 
   // MARK: For writers
 
-  /// An object that a resource serves, as the store is to have it.
+  /// An object that a resource serves, as the store is to have it. A custom resource may be in any of its versions.
+  ///
+  /// - Parameter replaced: the object that an update replaces.
   func stored(
-    _ object: Value, of resource: ResourceDefinition
+    _ object: Value, of resource: ResourceDefinition, replacing replaced: StoredObject?
   ) async throws(StatusError) -> Value {
-    if resource.storage.webhook == nil { return object }
+    guard let versions: CustomVersions = resource.storage.versions else { return resource.storage.stored(object) }
+    guard versions.has(object["apiVersion"].string ?? "") else { return object }
+    if let replaced, let version: String = replaced.strandedVersion(in: resource) {
+      // The cache didn't show the object as stranded when the request began, so its fields have been pruned already.
+      guard versions.isForStrandedObjects else { throw .conflict(resource.groupResource, name: replaced.name) }
+      guard versions.fits(object) else {
+        var kept: Value = object
+        kept["apiVersion"] = Value(version)
+        return kept
+      }
+    }
+    if resource.storage.webhook == nil { return versions.stored(object) }
     return try await convert([object], to: nil, of: resource.storage)[0]
   }
 

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeKinds
 import KubeSchema
 import Primitives
 
@@ -15,13 +16,14 @@ package final class AdmissionChain: Sendable {
   let escalation: EscalationCheck
   package let naming: CustomResourceNaming
   let allocator: ServiceAllocator
+  let scheme: @Sendable () -> Scheme
   let environment: ServerEnvironment
 
   init(
     plugins: Admission, dynamicAdmission: DynamicAdmission, nodeRestriction: NodeRestriction,
     certificateSigner: CertificateSignerAdmission, claimStatus: ClaimStatusAdmission, escalation: EscalationCheck,
     naming: CustomResourceNaming,
-    allocator: ServiceAllocator, environment: ServerEnvironment
+    allocator: ServiceAllocator, scheme: @escaping @Sendable () -> Scheme, environment: ServerEnvironment
   ) {
     self.plugins = plugins
     self.dynamicAdmission = dynamicAdmission
@@ -31,6 +33,7 @@ package final class AdmissionChain: Sendable {
     self.escalation = escalation
     self.naming = naming
     self.allocator = allocator
+    self.scheme = scheme
     self.environment = environment
   }
 
@@ -45,6 +48,10 @@ package final class AdmissionChain: Sendable {
         try state.object.checkGrowth("with its defaults")
       case .ownerReferenceDeduplication:
         write.options.dropRepeatedOwners(of: &state.object)
+      case .definitionLifecycle:
+        throw .forbidden(
+          write.resource.groupResource, name: state.object["metadata"]["name"].string ?? "",
+          why: "create not allowed while custom resource definition is terminating")
       case .namespaceLifecycle:
         try await plugins.admitCreate(state.object, of: write.resource, namespace: write.namespace)
       case .nodeRestriction:
@@ -89,6 +96,9 @@ package final class AdmissionChain: Sendable {
         OlderBuild.updateTaint(of: &state.object, in: write.resource.version)
       case .customResourceNaming:
         state.naming = naming.decide(&state.object)
+      case .policyTypeCheck:
+        guard state.object["spec"] != state.old["spec"] else { continue }
+        state.object["status"]["typeChecking"] = PolicyTypeCheck.result(state.object["spec"], scheme())
       case .noOpDetection:
         Self.detectNoOp(&state)
       case .serviceAllocation:
@@ -136,6 +146,13 @@ package final class AdmissionChain: Sendable {
   // MARK: Steps
 
   private static func applyDefaults(_ write: WriteRequest, _ state: inout WriteState) {
+    // An apply that changes no field gets no defaults. The storage version may prune them, and then every repetition
+    // would count a new generation.
+    if write.resource.structure != nil, write.fields == nil, !write.isCreate {
+      var applied: Value = state.object
+      applied["metadata"]["managedFields"] = state.old["metadata"]["managedFields"]
+      if applied == state.old { return }
+    }
     PodStatusWrite.skippingSpec(of: &state.object, from: state.old, write.resource, subresource: write.subresource) {
       write.resource.applyDefaults(&$0)
     }

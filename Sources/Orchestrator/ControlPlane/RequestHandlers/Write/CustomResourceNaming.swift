@@ -37,6 +37,7 @@ package final class CustomResourceNaming: Sendable {
     let decision = Decision(status: definition["status"], revision: cache.revision)
     let others = definitions(besides: CustomResourceDefinitionView(definition)).map(\.value)
     CustomResourceDefinitionStrategy.acceptNames(of: &definition, besides: others, now: now())
+    CustomResourceDefinitionStrategy.noteApproval(of: &definition, now: now())
     return decision
   }
 

@@ -12,6 +12,8 @@ enum WriteStep: CaseIterable {
   case ownerReferenceDeduplication
 
   // Mutating admission.
+  /// Refuses a new custom resource while its definition is being deleted.
+  case definitionLifecycle
   case namespaceLifecycle
   /// Runs before the webhooks: a node is checked for the object that it sent, not for changes that webhooks make.
   case nodeRestriction
@@ -28,6 +30,8 @@ enum WriteStep: CaseIterable {
   /// After the strategy, which discards what a status update does to the spec.
   case olderBuildTaint
   case customResourceNaming
+  /// Checks a ValidatingAdmissionPolicy against custom resources too. Its strategy knows only the built-in kinds.
+  case policyTypeCheck
   /// An update that changes nothing isn't stored, and takes only `certificateSigner` and `policiesAndWebhooks`.
   case noOpDetection
   /// A write whose cluster IP or node port turns out to be taken resumes here.
@@ -60,6 +64,8 @@ enum WriteStep: CaseIterable {
   func applies(to write: WriteRequest) -> Bool {
     switch self {
     case .defaulting, .ownerReferenceDeduplication, .prepare, .validation, .podSecurity, .warnings: true
+    case .definitionLifecycle: write.isCreate && write.resource.isEnding
+    case .policyTypeCheck: write.subresource.isEmpty && write.resource.storagePrefix == "validatingadmissionpolicies"
     case .namespaceLifecycle: write.isCreate && write.resource.isNamespaced
     case .mutatingPlugins: write.subresource.isEmpty || write.subresource == "resize"
     case .serviceAccount: write.subresource == "ephemeralcontainers"

@@ -19,6 +19,8 @@ struct KindVersions: Sendable {
   func version(_ apiVersion: String) -> Version {
     let isCustom = resource.structure != nil
     if isCustom, resource.storage.webhook == nil { return .alike }
+    // A conversion would prune a stranded object.
+    if resource.storage.versions?.isForStrandedObjects == true { return .alike }
     // Events are served in two groups.
     let other = reader.scheme().resources.first {
       $0.storagePrefix == resource.storagePrefix && $0.kind.apiVersion == apiVersion
