@@ -239,7 +239,8 @@ package final class WritePipeline: Sendable {
       defer { if isNaming { admission.naming.unlock() } }
       switch try await store(write, &state) {
       case .done(let stored):
-        if write.isCreate, Self.configuresServer(write.resource) {
+        if stored === write.replaced?.original { return .written(.unchanged(stored)) }
+        if write.isCreate ? Self.configuresServer(write.resource) : isNaming {
           _ = await reader.cache.wait(for: stored.revision, atMost: WatchCache.Limits.revisionWait)
         }
         return .written(.stored(stored))
@@ -279,27 +280,32 @@ package final class WritePipeline: Sendable {
       let expected: Revision = write.replaced?.revision ?? .zero
       do throws(StatusError) {
         return try await writer.put(
-          object, of: write.resource, key: key, expected: expected, write.options, companions: claims + usage)
+          object, of: write.resource, key: key, expected: expected, write.options, companions: claims + usage,
+          replacing: write.replaced)
       } catch  where error.code == 413 && write.fields != nil && !object["metadata"]["managedFields"].isEmpty {
         // As in Kubernetes, the server's own bookkeeping must not make an object too large. Only an apply needs it.
         var bare: Value = object
         bare["metadata"].remove("managedFields")
         return try await writer.put(
-          bare, of: write.resource, key: key, expected: expected, write.options, companions: claims + usage)
+          bare, of: write.resource, key: key, expected: expected, write.options, companions: claims + usage,
+          replacing: write.replaced)
       }
     }
   }
 
   /// Handles a no-op update. It writes nothing unless the object is stored with an old encryption key: rewriting such
-  /// objects is how keys are rotated.
+  /// objects is how keys are rotated. A custom resource is also rewritten if today's definition stores it otherwise,
+  /// which is how objects move to a new storage version.
   private func refresh(
     _ replaced: StoredObject, as object: Value, _ write: WriteRequest
   ) async throws(StatusError) -> Outcome {
-    guard !write.options.isDryRun, try await writer.isStale(replaced) else { return .written(.unchanged(replaced)) }
+    if write.resource.structure == nil {
+      guard !write.options.isDryRun, try await writer.isStale(replaced) else { return .written(.unchanged(replaced)) }
+    }
     let outcome = try await writer.put(
-      object, of: write.resource, key: replaced.key, expected: replaced.revision, write.options)
+      object, of: write.resource, key: replaced.key, expected: replaced.revision, write.options, replacing: replaced)
     guard case .done(let stored) = outcome else { return .conflict }
-    return .written(.stored(stored))
+    return .written(stored === replaced.original ? .unchanged(stored) : .stored(stored))
   }
 
   private func finishDeletion(
@@ -307,9 +313,10 @@ package final class WritePipeline: Sendable {
   ) async throws(StatusError) -> Outcome {
     guard let removed = try await remove(replaced, of: write.resource, write.options) else { return .conflict }
     // Respond with the updated object. A client that saw its finalizer in the response would think it was still set.
-    var last = write.resource.storage.stored(object)
+    let isCustom: Bool = write.resource.structure != nil
+    var last = isCustom ? object : write.resource.storage.stored(object)
     last["metadata"]["resourceVersion"] = Value(String(removed.revision.rawValue))
-    return .written(.deleted(StoredObject(removed, as: last)))
+    return .written(.deleted(StoredObject(removed, as: last, isServed: isCustom)))
   }
 
   private static func name(_ write: WriteRequest, _ state: WriteState) -> String {
