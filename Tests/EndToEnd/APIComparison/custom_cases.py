@@ -46,15 +46,18 @@ class Converter(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
+    def convert(self, value, _version):
+        if "address" in value:
+            value["host"], value["port"] = value.pop("address").split(":")
+        elif "host" in value:
+            value["address"] = value.pop("host") + ":" + value.pop("port", "")
+
     def do_POST(self):
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         request = review.pop("request")
         for value in request["objects"]:
+            self.convert(value, request["desiredAPIVersion"])
             value["apiVersion"] = request["desiredAPIVersion"]
-            if "address" in value:
-                value["host"], value["port"] = value.pop("address").split(":")
-            elif "host" in value:
-                value["address"] = value.pop("host") + ":" + value.pop("port", "")
         review["response"] = {"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": request["objects"]}
         body = json.dumps(review).encode()
         self.send_response(200)
@@ -67,13 +70,16 @@ class Converter(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def start_converter(servers):
+def start_converter(servers, converter=Converter):
     certificate, key = servers.folder / "webhook.crt", servers.folder / "webhook.key"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=webhook",
                     "-addext", "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key], check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Converter)
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), converter, bind_and_activate=False)
+    server.request_queue_size = 256
+    server.server_bind()
+    server.server_activate()
     server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return {"url": f"https://127.0.0.1:{server.server_port}/", "caBundle": base64.b64encode(certificate.read_bytes()).decode()}
