@@ -80,7 +80,7 @@ public struct SnapshotSaver: Sendable {
         }
       }
     }
-    throw StartFailure("no member of the store returned a snapshot (\(reasons.joined(separator: "; ")))")
+    throw StartFailure("every download of the store's snapshot failed (\(reasons.joined(separator: "; ")))")
   }
 
   private func download(from endpoint: String, to path: String, checksQuorum: Bool) async throws {
