@@ -67,15 +67,20 @@ extension ClusterShape {
     let health = extra("--healthz-bind-address", of: "proxy") ?? Self.place(everywhere, [10_256])
     if !health.isEmpty { exposures.append(Exposure(part: "proxy health", place: health, admitted: "anyone")) }
     if !options.flags.noIngress {
-      let ports = [("--http-port", 80), ("--https-port", 443)].map { flag, usual in
-        extra(flag, of: "ingress").flatMap { Int($0) } ?? usual
-      }.filter { $0 != 0 }
-      let place = Self.place(extra("--bind-address", of: "ingress") ?? everywhere, ports)
+      let place = Self.place(extra("--bind-address", of: "ingress") ?? everywhere, ingressPorts)
       exposures.append(Exposure(part: "Ingress", place: place, admitted: "anyone, to what Ingresses publish"))
     }
     let range = extra("--service-node-port-range", of: "apiserver") ?? "30000-32767"
     let place = Self.place(everywhere, []) + range
     return exposures + [Exposure(part: "node ports", place: place, admitted: "anyone, to what Services publish")]
+  }
+
+  /// The ports that the Ingress takes once the cluster has Ingresses.
+  var ingressPorts: [Int] {
+    guard !options.flags.noIngress else { return [] }
+    return [("--http-port", 80), ("--https-port", 443)].map { flag, usual in
+      extra(flag, of: "ingress").flatMap { Int($0) } ?? usual
+    }.filter { $0 != 0 }
   }
 
   private func extra(_ flag: String, of part: String) -> String? { options.value(of: flag, for: part) }

@@ -15,7 +15,10 @@ extension ClusterShape {
     guard isReachable, let firewall = MachineFirewall.detect() else { return nil }
     var ports: [MachineFirewall.Ports] = apiPorts.map { .tcp($0) }
     if let member = members.first { ports.append(.tcp(member.clientPort, to: member.peerPort)) }
-    if !nodes.isEmpty { ports += [.tcp(kubeletPort)] + (network.vxlanPort.map { [.udp($0)] } ?? []) }
+    if !nodes.isEmpty {
+      ports += [.tcp(kubeletPort)] + (network.vxlanPort.map { [.udp($0)] } ?? [])
+      ports += ingressPorts.map { .tcp($0) }
+    }
     return (firewall, firewall.commands(opening: ports, andVRRPFor: virtualIP))
   }
 

@@ -110,7 +110,7 @@ extension LocalCluster {
       lines += ["", "  --advertise-address 127.0.0.1 keeps these ports on loopback; no machine can join then."]
     }
     if let (firewall, commands) = shape.firewallCommands {
-      lines += ["", "\(firewall) is active, and Martlet opens no port in it. Other machines of the cluster need:", ""]
+      lines += ["", "\(firewall) is active, and Martlet opens no port in it. Other machines and clients need:", ""]
       lines += commands.map { "  " + $0 }
     }
     return lines + [""]

@@ -47,6 +47,15 @@ import Testing
     #expect(verdict(at: 1)["headlines"] == ["1 machine is failing"] && blamed(verdict(at: 1)) == ["c"])
   }
 
+  @Test mutating func aFailureAtASharedAddressIsBlamedOnItsWitnessOnlyIfNoMachineIsAtFault() throws {
+    let shared = MachineRecord.Check(name: "the virtual IP", state: .failing, isShared: true)
+    try send("a", at: 0) { $0.checks = [shared] }
+    #expect(blamed(verdict(at: 0)) == ["a"])
+    try send("b", at: 0) { $0.checks = [shared, .init(name: "the API server", state: .failing)] }
+    #expect(verdict(at: 0)["headlines"] == ["1 machine is failing"] && blamed(verdict(at: 0)) == ["b", "b"])
+    #expect(verdict(at: 0)["faults"][2]["cause"] == "On a, the virtual IP fails")
+  }
+
   @Test mutating func aPortIsUnreachedOnlyWhileNoMachineReachesIt() throws {
     func tries(_ states: [Int: MachineRecord.Check.State]) -> (inout MachineRecord) -> Void {
       { $0.checks = states.map { .init(name: "port \($0)", state: $1, peer: "c", port: $0) } }

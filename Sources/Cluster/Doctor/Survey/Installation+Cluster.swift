@@ -1,6 +1,7 @@
 import ClusterPlan
 import Foundation
 import HTTP1Client
+import IngressRules
 import KubeAPI
 import KubeClient
 import Linux
@@ -82,14 +83,22 @@ extension Installation {
   func verdict() async throws -> [Finding] {
     let client: APIClient = try APIClient(try await blocking { try kubeconfig() }, userAgent: Self.userAgent)
     do {
-      return VerdictFacts(
-        status: try await Self.answer(within: timeout * 0.8) { try await client.get("/ui/data/status") }
-      )
-      .findings
+      let status: Value = try await Self.answer(within: timeout * 0.8) { try await client.get("/ui/data/status") }
+      // A machine has the name of its first node. Without one, it has its host's name and its address.
+      let nodeless: String = "\(Machine.hostname) (\((try? state.get())?.address ?? ""))"
+      return VerdictFacts(status: status, machine: (try? nodes.get())?.first?.name ?? nodeless).findings
     } catch {
       throw Finding.skipped(
         "NoAPI", ConnectionFailureText.plain("cannot get the verdict: \(error)"), remedy: "see the 'api' check")
     }
+  }
+
+  /// The ports that a node's Ingress holds; none if the API doesn't answer.
+  func ingressPorts(of name: String) async -> [Int] {
+    let node: Value? = try? await Self.answer(within: timeout / 3) {
+      try await APIClient(try await blocking { try kubeconfig() }, userAgent: Self.userAgent).get(.nodes, name: name)
+    }
+    return IngressPorts(node: node ?? .null).states.filter { $0.value == .held }.keys.sorted()
   }
 
   func clock() async throws -> ClockFacts {

@@ -30,6 +30,9 @@ extension Installation {
       let store = port(of: state?.storeURL) ?? 2_379
       ports += [.tcp(port(of: state?.apiServerURL) ?? 6_443), .tcp(store, to: store + 1)]
     }
+    if firewall != nil, let node = agents.settings.first?.name {
+      ports += await ingressPorts(of: node).map { .tcp($0) }
+    }
     let ranges = agents.settings.isEmpty ? [] : network.pods
     return FirewallFacts(
       active: firewall.map {

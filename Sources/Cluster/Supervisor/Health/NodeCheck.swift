@@ -62,7 +62,7 @@ struct NodeCheck: Sendable {
     guard let outcome else { return [] }
     // A pod may have a firewall of its own, so what other pods have passed says nothing about these.
     var attempt: Attempt = Attempt("the network inside the pods \(pods.flagValue) of \(node.name)", outcome)
-    attempt.mayBeForbidden = true
+    (attempt.mayBeForbidden, attempt.isShared) = (true, true)
     return [attempt]
   }
 
@@ -74,10 +74,16 @@ struct NodeCheck: Sendable {
 
   private var apiService: Trial {
     let name: String = "the Service kubernetes at \(serviceAddress), from \(node.name),"
-    let (probe, judge): Trial = trial(name, Probe(host: "\(serviceAddress)", port: 443, until: .offered))
-    // Pods have a default route even if their node has none.
-    let unrouted: Attempt = Attempt("the Service kubernetes", .skipped("a node has no route to the Services' range"))
-    return (probe, { $0.contact == .failed(errorText(ENETUNREACH)) ? unrouted : judge($0) })
+    func judge(_ probe: Probe) -> Attempt {
+      // Pods have a default route even if their node has none.
+      if probe.contact == .failed(errorText(ENETUNREACH)) {
+        return Attempt("the Service kubernetes", .skipped("a node has no route to the Services' range"))
+      }
+      var attempt: Attempt = Attempt(name, problem: probe.contact == .answered ? nil : "\(probe.contact)")
+      attempt.isShared = true
+      return attempt
+    }
+    return (Probe(host: "\(serviceAddress)", port: 443, until: .offered), judge)
   }
 
   private func nameServer(_ plan: MachinePlan.Node) -> [Trial] {

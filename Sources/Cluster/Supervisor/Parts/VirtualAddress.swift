@@ -175,8 +175,10 @@ final class VirtualAddress: Part {
         }
         // keepalived's first process only watches the one that speaks VRRP.
         let state: Substring? = Disk.readLine(files["vrrp"]).flatMap { ProcessStatus(of: $0)?.state }
+        var answer: Attempt = Attempt("the virtual IP \(address)", problem: problem)
+        answer.isShared = true
         return [
-          Attempt("the virtual IP \(address)", problem: problem),
+          answer,
           Attempt(
             "keepalived's VRRP process",
             problem: state == nil ? "does not run; see \(log)" : state == "T" ? "is stopped by a signal" : nil),

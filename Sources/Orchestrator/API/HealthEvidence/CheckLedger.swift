@@ -16,6 +16,8 @@ public struct Attempt: Sendable {
   public var port: Int?
   /// Whether a firewall may forbid this on purpose. A failure then counts only after an attempt has passed.
   public var mayBeForbidden: Bool = false
+  /// See ``MachineRecord/Check/isShared``.
+  public var isShared: Bool = false
   /// Set if the attempt is about a pod, and not about the machine.
   public var endpoint: MachinePlan.Endpoint?
 
@@ -68,7 +70,7 @@ public struct CheckLedger: Sendable {
     for attempt in attempts {
       var entry: Entry = former[attempt.name] ?? Entry()
       var check: MachineRecord.Check = MachineRecord.Check(
-        name: attempt.name, state: .passing, peer: attempt.peer, port: attempt.port)
+        name: attempt.name, state: .passing, peer: attempt.peer, port: attempt.port, isShared: attempt.isShared)
       switch attempt.outcome {
       case .passed:
         entry = Entry(hasPassed: true)

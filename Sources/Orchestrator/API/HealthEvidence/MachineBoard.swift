@@ -110,6 +110,7 @@ public struct MachineBoard: Sendable {
     var machines: [String: String] = [:]
     for record in records { for node in record.nodes { machines[node] = record.name } }
     var (own, seen): ([(machine: String, cause: String)], [(machine: String, cause: String)]) = ([], [])
+    var shared: [(machine: String, cause: String)] = []
     var (reported, skipped): (Set<String>, [String: Set<String>]) = ([], [:])
     for record in records {
       for check in record.checks {
@@ -119,6 +120,8 @@ public struct MachineBoard: Sendable {
           // Every machine sees the same dead API server.
           guard reported.insert(check.name).inserted else { continue }
           seen.append((machines[peer] ?? peer, "From \(record.name), \(sentence(check))"))
+        } else if check.isShared {
+          shared.append((record.name, "On \(record.name), \(sentence(check))"))
         } else {
           own.append((record.name, "On \(record.name), \(sentence(check))"))
         }
@@ -130,7 +133,10 @@ public struct MachineBoard: Sendable {
     for (why, names) in skipped.sorted(by: { $0.key < $1.key }) {
       verdict.skip(names.subtracting(tried).sorted(), why: why)
     }
-    let failing: Set<String> = Set((own + seen).map(\.machine))
+    // A machine that fails only at shared addresses is a witness, unless no other machine is known to be at fault.
+    let culprits: Set<String> = Set((own + seen).map(\.machine))
+    let failing: Set<String> = culprits.isEmpty ? Set(shared.map(\.machine)) : culprits
+    own += shared.filter { failing.contains($0.machine) }
     let headline: String = Verdict.count(failing.count, "machine is", "machines are") + " failing"
     // One fault shows on many machines, so the first causes of each come before the further causes of any.
     var counts: [String: Int] = [:]
@@ -138,7 +144,10 @@ public struct MachineBoard: Sendable {
       counts[machine, default: 0] += 1
       return (counts[machine] ?? 0, ClusterFault(headline: headline, cause: cause, machine: machine))
     }
-    verdict.add(faults: ranked.sorted { $0.rank < $1.rank }.map(\.fault))
+    let witnessed: [ClusterFault] = shared.filter { !failing.contains($0.machine) }.map {
+      ClusterFault(headline: headline, cause: $0.cause)
+    }
+    verdict.add(faults: ranked.sorted { $0.rank < $1.rank }.map(\.fault) + witnessed)
     return failing
   }
 

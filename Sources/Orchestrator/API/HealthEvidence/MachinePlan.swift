@@ -58,7 +58,7 @@ public struct MachinePlan: Sendable, Equatable {
   /// The API servers that are running.
   public var servers: [Server] = []
   public var nodes: [Node] = []
-  /// The TCP ports of the LoadBalancers that every node serves to everybody.
+  /// The TCP ports of the LoadBalancers that have a ready pod, and that every node serves to everybody.
   public var balancerPorts: [Int] = []
   /// The ports of a control-plane machine that other machines try, and none reaches. Its own checks can't see that.
   public var unreachedPorts: Set<Int> = []

@@ -62,9 +62,14 @@ public struct MachineRecord: Sendable, Equatable {
     public var peer: String?
     /// The port of `peer` that the check tries.
     public var port: Int?
+    /// Whether the check tries an address that any server may answer, so that a failure may be another machine's fault.
+    public var isShared: Bool
 
-    public init(name: String, state: State, detail: String? = nil, peer: String? = nil, port: Int? = nil) {
-      (self.name, self.state, self.detail, self.peer, self.port) = (name, state, detail, peer, port)
+    public init(
+      name: String, state: State, detail: String? = nil, peer: String? = nil, port: Int? = nil, isShared: Bool = false
+    ) {
+      (self.name, self.state, self.detail) = (name, state, detail)
+      (self.peer, self.port, self.isShared) = (peer, port, isShared)
     }
   }
 
@@ -104,7 +109,7 @@ public struct MachineRecord: Sendable, Equatable {
     checks = list("checks").map {
       Check(
         name: text($0["name"]) ?? "", state: Check.State(rawValue: $0["state"].string ?? "") ?? .failing,
-        detail: text($0["detail"]), peer: text($0["peer"]), port: $0["port"].int)
+        detail: text($0["detail"]), peer: text($0["peer"]), port: $0["port"].int, isShared: $0["shared"] == true)
     }
     backupProblems = list("backupProblems").map {
       BackupProblem(headline: text($0["headline"]) ?? "", cause: text($0["cause"]) ?? "")
@@ -119,7 +124,7 @@ public struct MachineRecord: Sendable, Equatable {
     let tried: [Value] = sorted.prefix(Limits.entries).map {
       [
         "name": Value($0.name), "state": Value($0.state.rawValue), "detail": text($0.detail), "peer": Value($0.peer),
-        "port": $0.port.map { Value($0) } ?? .null,
+        "port": $0.port.map { Value($0) } ?? .null, "shared": $0.isShared ? true : .null,
       ]
     }
     return [

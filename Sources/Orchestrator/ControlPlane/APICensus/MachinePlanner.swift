@@ -160,22 +160,27 @@ package actor MachinePlanner {
     }
     let applications: Set<ObjectKey> = Set(
       Self.applications.flatMap(all).map { ObjectKey(namespace: $0.namespace, name: $0.name) })
-    var open: Set<Int> = []
+    var open: [ObjectKey: [Int]] = [:]
     for (object, ports) in services.items {
       let key: ObjectKey = ObjectKey(namespace: object.namespace, name: object.name)
       if ports != nil || applications.contains(key) { sites.insert(key) }
-      if let ports, !isGuarded(object.namespace) { open.formUnion(ports) }
+      if let ports, !isGuarded(object.namespace) { open[key] = ports }
     }
-    balancerPorts = Array(open.sorted().prefix(Limits.balancerPorts))
-    let wanted: [StoredObject] = all("endpointslices.discovery.k8s.io").filter {
-      sites.contains(ObjectKey(namespace: $0.namespace, name: $0.labels["kubernetes.io/service-name"].string ?? ""))
-    }
-    guard slices.update(to: wanted, Self.endpoints) else { return }
+    let wanted: [StoredObject] = all("endpointslices.discovery.k8s.io").filter { sites.contains(Self.service(of: $0)) }
+    let haveSlicesChanged: Bool = slices.update(to: wanted, Self.endpoints)
+    // Packets for a LoadBalancer without a ready pod aren't forwarded, so they meet the machine's own firewall.
+    let served: [Int] = slices.items.filter { !$0.entry.isEmpty }.flatMap { open[Self.service(of: $0.object)] ?? [] }
+    balancerPorts = Array(Set(served).sorted().prefix(Limits.balancerPorts))
+    guard haveSlicesChanged else { return }
     endpoints = [:]
     var seen: Set<MachinePlan.Endpoint> = []
     for (node, endpoint) in slices.items.flatMap(\.entry) where seen.insert(endpoint).inserted {
       endpoints[node, default: []].append(endpoint)
     }
+  }
+
+  private static func service(of slice: StoredObject) -> ObjectKey {
+    ObjectKey(namespace: slice.namespace, name: slice.labels["kubernetes.io/service-name"].string ?? "")
   }
 
   /// The kinds of workloads whose Service usually has their name.

@@ -40,12 +40,13 @@ class Evidence(Case):
         for text in texts:
             self.first.wait_for_verdict(text, 60)
 
-    def shown_elsewhere(self) -> tuple[str, list[str]]:
+    def shown_elsewhere(self) -> tuple[str, str, list[str]]:
         """What the worker's doctor says, and the verdicts that are 1 in the metrics."""
-        report = self.worker.martlet("doctor", "--json", "--data-dir", self.worker.data, "cluster").output
+        report = self.worker.martlet("doctor", "--json", "--data-dir", self.worker.data, "cluster", check=False).output
         lines = self.first.kubectl("get", "--raw=/metrics").output.splitlines()
         levels = [line.split('"')[1] for line in lines if line.startswith("martlet_cluster_verdict{") and line[-1] == "1"]
-        return json.loads(report)["findings"][0]["cause"], levels
+        (finding,) = json.loads(report)["findings"]
+        return finding["status"], finding["cause"].partition(". On worker, ")[0], levels
 
     @contextlib.contextmanager
     def stopped(self, host: Host, *parts: str) -> Iterator[None]:
@@ -54,11 +55,29 @@ class Evidence(Case):
             yield
 
     def test_stopped_parts_are_named_wherever_the_verdict_is_shown(self):
-        self.assertEqual(self.shown_elsewhere(), (HEALTHY, ["healthy"]))
+        self.assertEqual(self.shown_elsewhere(), ("ok", HEALTHY, ["healthy"]))
         with self.stopped(self.worker, "ingress", "proxy"), self.stopped(self.first, "snapshot"):
             self.expect("On worker, the process proxy-worker is stopped", "the Ingress of worker, at port 80, doesn't answer")
             self.expect("On a, the process snapshots is stopped")
-            wait_until("all agree", lambda: self.shown_elsewhere() == ("2 machines are failing", ["failing"]), 20)
+            shown = "failure", "2 machines are failing", ["failing"]
+            wait_until("all agree", lambda: self.shown_elsewhere() == shown, 20)
+
+    def test_a_firewall_that_was_opened_as_advised_raises_no_alarm_for_an_idle_load_balancer(self):
+        time.sleep(max(0, self.first_checks - time.monotonic()))
+        rules = "type filter hook input priority 0; policy drop; iif lo accept; ct state established accept;"
+        with changed(self.worker, f"nft 'table inet own {{ chain in {{ {rules} }}; }}'", "nft delete table inet own"):
+            report = self.worker.martlet("doctor", "--json", "--data-dir", self.worker.data, "firewall").output
+            self.worker.machine.run(["sh", "-ec", json.loads(report)["findings"][0]["remedy"].split(": ", 1)[1]])
+            labels = {"app": "asleep"}
+            template = {"metadata": {"labels": labels}, "spec": shop.pod_spec("back")}
+            idle = {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}
+            self.api.apply(manifest("Deployment", "asleep", NAMESPACE, spec=idle))
+            self.api.apply(shop.service("balancer", NAMESPACE, "asleep", shop.BALANCER, type="LoadBalancer"))
+            # A failure would show after a round of checks and their tolerance.
+            time.sleep(25)
+            status = self.first.martlet("status", "--data-dir", self.first.data, check=False).output
+            self.api.apply(shop.service("balancer", NAMESPACE, "back", shop.BALANCER, type="LoadBalancer"))
+        self.assertIn(HEALTHY, status)
 
     def test_ports_that_only_others_cannot_reach(self):
         # A port counts once it has answered.

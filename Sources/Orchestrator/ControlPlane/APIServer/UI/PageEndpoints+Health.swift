@@ -12,13 +12,14 @@ import RequestHandlers
 extension PageEndpoints {
   private static let administrator: UserInfo = UserInfo(name: "system:apiserver", groups: ["system:masters"])
 
-  /// The answer to `martlet status`. A node may read few objects, so it gets only the headlines.
+  /// The answer to `martlet status`. A node may read few objects, so it gets only the headlines and its faults.
   func status(in namespace: String, for user: UserInfo) async throws(StatusError) -> Value {
     while evidence.isYoung, lacksEvidence(), (try? await Task.pause(for: .milliseconds(200))) != nil {}
-    guard user.ownNode != nil else { return try await verdict(in: namespace, for: user) }
+    guard let node = user.ownNode else { return try await verdict(in: namespace, for: user) }
     let whole: Value = await sharedVerdict()
     guard !whole.isNull else { throw .serviceUnavailable("the verdict was not ready in time") }
-    return ["verdict": whole["verdict"], "headlines": whole["headlines"]]
+    let own: [Value] = whole["faults"].elements.filter { $0["machine"].string == node }
+    return ["verdict": whole["verdict"], "headlines": whole["headlines"], "faults": .array(own)]
   }
 
   /// The verdict as an administrator gets it, at most seconds old; null if it can't be had in time.
@@ -124,9 +125,11 @@ extension PageEndpoints {
     let claims: ArraySlice<StoredObject> =
       (try? await list("persistentvolumeclaims", in: namespace, by: user).objects) ?? []
     return claims.lazy.map(\.valueWithoutManagers).filter(Self.isLost).map { claim in
-      Trouble(
+      let volume: String = claim["spec"]["volumeName"].string ?? ""
+      return Trouble(
         Subject(AnyObjectView(claim), apiVersion: "v1", kind: "PersistentVolumeClaim"), summary: "Lost",
-        cause: "Its volume \(claim["spec"]["volumeName"].string ?? "") is gone, or belongs to another claim.")
+        cause: "Its volume \(volume) is gone, or belongs to another claim. "
+          + "If the volume was deleted, 'martlet undelete pv/\(volume)' prints its manifest.")
     }
   }
 
