@@ -279,7 +279,7 @@ def check_rights_and_status():
     listed = cluster.call("GET", selected + "&limit=1", user="node")[1]
     secrets = {secret["metadata"]["name"]: secret for secret in listed["items"]}
     assert set(secrets) - {"site", "wild"} == {"ours", "password"} and "continue" not in listed["metadata"], secrets
-    assert "data" in secrets["ours"] and set(secrets["password"]) == {"kind", "apiVersion", "metadata"}, secrets
+    assert "data" in secrets["ours"] and set(secrets["password"]) == {"metadata"}, secrets
     for name in "foreign", "unnamed", "password", "ours":
         cluster.apply("Secret", name, {"annotations": {"changed": "yes"}})
     watch = http.client.HTTPSConnection("127.0.0.1", 6443, context=cluster.identities["node"], timeout=30)
