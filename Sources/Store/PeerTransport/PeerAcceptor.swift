@@ -151,7 +151,11 @@ final class PeerAcceptor: ChannelInboundHandler, RemovableChannelHandler {
           + "--initial-cluster-token, or whether the data directory belongs to another cluster. If this member should "
           + "be in the other cluster, remove it there, and add it again with its data directory moved aside")
     }
-    guard hello.to == settings.member else {
+    // A removed member may return after all its peers were replaced, and then has nobody else to learn it from.
+    let callsFormerPeer: Bool =
+      admission == .admitted && directory.isRemoved(hello.from) && directory.isRemoved(hello.to)
+      && directory.sharesFounding(hello.from, shown: hello.founding, own: settings.founding)
+    guard hello.to == settings.member || callsFormerPeer else {
       throw PeerRefusal(
         .wrongMember,
         "ignored streaming request; ID mismatch: this is member \(settings.member), not \(hello.to); check the peer URLs"

@@ -38,7 +38,10 @@ import Testing
 
     /// - Parameter isForgotten: whether the second member has never heard of the first.
     /// - Parameter loop: the event loop of the first member, whose connections then count as encrypted.
-    static func start(isForgotten: Bool = false, encryptingOn loop: (any EventLoop)? = nil) async throws -> Pair {
+    /// - Parameter isReplaced: whether a third member has the second one's address, and has removed both.
+    static func start(
+      isForgotten: Bool = false, isReplaced: Bool = false, encryptingOn loop: (any EventLoop)? = nil
+    ) async throws -> Pair {
       var pair = Pair()
       let ports = try [Loopback.freePort(), Loopback.freePort()]
       pair.roster.members = ports.enumerated().map { index, port in
@@ -49,9 +52,14 @@ import Testing
       for own in 0..<2 {
         var roster = pair.roster
         if isForgotten, own == 1 { roster.members.removeFirst() }
+        if isReplaced, own == 1 {
+          let third = ClusterMember(id: NodeID(3), name: "m3", peerURLs: roster.members[1].peerURLs, clientURLs: [])
+          roster = ClusterRoster(members: [third], removed: [NodeID(1), NodeID(2)])
+        }
         let network = PeerNetwork(
           settings: PeerNetwork.Settings(
-            cluster: 7, member: NodeID(UInt64(own + 1)), listen: [("127.0.0.1", Int(ports[own]))],
+            cluster: 7, member: NodeID(isReplaced && own == 1 ? 3 : UInt64(own + 1)),
+            listen: [("127.0.0.1", Int(ports[own]))],
             roster: roster,
             security: loop.map { _ in .init(accepted: { _, _, _ in true }, dialled: { _, _, _, _ in true }) }),
           eventLoop: own == 0 ? loop : nil, threads: 4, log: Logger(label: "test"))
@@ -160,6 +168,13 @@ import Testing
       pair.networks[0].send([(to: NodeID(2), message: .forwardRefused(firstSequence: 1))])
       try await Task.sleep(for: .milliseconds(5))
     }
+    #expect(pair.receivers[1].received.withLock { $0.isEmpty })
+    await pair.stop()
+  }
+
+  @Test(.timeLimit(.minutes(1))) func aRemovedMemberLearnsItFromThePeersSuccessor() async throws {
+    let pair = try await Pair.start(isReplaced: true)
+    while !pair.receivers[0].removed.withLock({ $0 }) { try await Task.sleep(for: .milliseconds(5)) }
     #expect(pair.receivers[1].received.withLock { $0.isEmpty })
     await pair.stop()
   }
