@@ -147,6 +147,16 @@ import Testing
     #expect(states(rounds, mayBeForbidden: true) == "skipped skipped passing passing failing")
   }
 
+  @Test func aPortThatHasAnsweredCountsAlsoAfterItWasNotTriedForAWhile() {
+    var (ledger, attempt) = (CheckLedger(), Attempt("port 80 of b", .passed, peer: "b", port: 80))
+    attempt.mayBeForbidden = true
+    ledger.take([attempt], at: .zero)
+    ledger.take([], at: .seconds(10))
+    attempt.outcome = .failed("doesn't answer")
+    for second in [20, 30] { ledger.take([attempt], at: .seconds(second)) }
+    #expect(ledger.checks.map(\.state) == [.failing])
+  }
+
   @Test func anEndpointIsTriedUntilItIsOpen() {
     let endpoint = MachinePlan.Endpoint(address: "10.244.0.2", port: 80, pod: "uid")
     var (plan, ledger) = (MachinePlan(), CheckLedger())

@@ -36,6 +36,7 @@ public struct Attempt: Sendable {
 public struct CheckLedger: Sendable {
   /// For how long all attempts must fail.
   static let tolerance: Duration = .seconds(8)
+  private static let mostAnsweredPorts: Int = 4_096
 
   private struct Entry {
     var hasPassed: Bool = false
@@ -44,6 +45,9 @@ public struct CheckLedger: Sendable {
 
   /// By the names of the last round's attempts.
   private var entries: [String: Entry] = [:]
+  /// The attempts at other machines' ports that have ever passed. A port isn't tried while its LoadBalancer has no pod
+  /// or its node isn't ready, and must not pass for a forbidden one afterwards.
+  private var answeredPorts: Set<String> = []
   /// The endpoints that have accepted a connection. They aren't tried again.
   private var open: Set<MachinePlan.Endpoint> = []
   public private(set) var checks: [MachineRecord.Check] = []
@@ -75,8 +79,13 @@ public struct CheckLedger: Sendable {
       case .passed:
         entry = Entry(hasPassed: true)
         if let endpoint = attempt.endpoint { open.insert(endpoint) }
+        if attempt.port != nil, answeredPorts.insert(attempt.name).inserted,
+          answeredPorts.count > Self.mostAnsweredPorts
+        {
+          answeredPorts = [attempt.name]
+        }
       case .skipped(let why): (check.state, check.detail, entry.failingSince) = (.skipped, why, nil)
-      case .failed where attempt.mayBeForbidden && !entry.hasPassed:
+      case .failed where attempt.mayBeForbidden && !entry.hasPassed && !answeredPorts.contains(attempt.name):
         (check.state, check.detail) = (.skipped, "it has never answered, as behind a firewall")
       case .failed(let problem):
         let since: Duration = entry.failingSince ?? now
