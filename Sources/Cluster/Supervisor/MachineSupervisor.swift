@@ -170,6 +170,7 @@ public final class MachineSupervisor {
       // A remembered name may be invalid: an earlier release took any host name.
       let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.baseName : nil }
       let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
+      if state.workerOf != nil { try Preflight.check(workerName: name, with: state, in: options.directory) }
       let files: OwnFiles? = try? OwnFiles(in: options.directory)
       state.firstNode = state.firstNode(count: options.nodeCount, baseName: name) { path in
         // The user may have prepared a node's folder, but a `volumes` that predates Martlet is no worker's.

@@ -1,9 +1,12 @@
 import ClusterPlan
 import Glibc
+import KubeClient
 import Linux
 import Machines
+import NIOSSL
 import Primitives
 import StoreMember
+import TLSTrust
 
 extension Preflight {
   /// Runs the checks that don't depend on the machine's role in a cluster, in the order most useful to the user.
@@ -43,6 +46,20 @@ extension Preflight {
       "the store's data is in \(others.joined(separator: ", ")) below \(folder), and \(empty.joined(separator: ", ")) would "
         + "found an empty store beside it. Give the --store-ports with which the cluster was first started or restored; "
         + "if members have lost their data, restore a backup")
+  }
+
+  /// A worker's certificate names its node, so under any other name the API would refuse all its requests.
+  static func check(workerName name: String, with state: MachineState, in directory: String) throws {
+    let (path, prefix): (String, String) = (
+      "\(directory)/\(state.firstNode?.folder ?? "")/node.kubeconfig", "system:node:"
+    )
+    guard let pem = (try? Kubeconfig(path: path))?.certificatePEM,
+      let user = (try? NIOSSLCertificate(bytes: pem, format: .pem))?.subjectCommonName, user.hasPrefix(prefix),
+      case let joined = user.dropFirst(prefix.count), joined != name
+    else { return }
+    throw StartFailure(
+      "this machine has joined as \(joined), not \(name). Start it with --node-name \(joined); or, to rename it, run "
+        + "'martlet leave --data-dir \(directory.shellWord)' and join again")
   }
 
   /// Also makes the parts' folders. Saving the `MachineState` afterwards syncs their names.

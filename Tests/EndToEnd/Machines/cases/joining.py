@@ -111,6 +111,15 @@ class Joining(Case):
         # Not quick: the worker waits 20 s for somebody to approve its certificate.
         self.assert_refused(self.newcomer("first"), self.first.join_command(), "first.*--node-name")
 
+    def test_a_worker_that_is_started_under_another_name(self) -> None:
+        host = self.newcomer("named")
+        host.launch(self.first.join_command()).wait_for_text("The node is ready")
+        host.stop(signal.SIGTERM)
+        outcome = host.martlet("up", "--node-name=other", "--data-dir", host.data, check=False)
+        self.assertRegex(outcome.errors, "has joined as named, not other.*martlet leave")
+        host.launch(["martlet", "up"]).wait_for_text("The node is ready")
+        host.martlet("leave", "--data-dir", host.data)
+
     def test_a_clock_that_is_off(self) -> None:
         if not shutil.which("faketime"):
             self.skipTest("Debian's package faketime is missing")
