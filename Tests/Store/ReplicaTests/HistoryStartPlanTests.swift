@@ -63,6 +63,18 @@ import Testing
     #expect(historyGuard.verdict == (isOriginal ? nil : .outgrown))
   }
 
+  @Test(arguments: [1, 6]) func aLoneCopyStandsDownForASuccessorOnlyRightAfterItsStart(seconds: Int) throws {
+    let plan = try plan(openUsed(members: 1), isOriginal: false)
+    var historyGuard = plan.makeGuard(in: plan.history, process: 1, electionTimeout: .seconds(1))
+    for time in [0, seconds] { historyGuard.observe(ReplicaStatus(), now: .origin.advanced(by: .seconds(time))) }
+    let successor = ClusterHistory(.salvage, id: 4, ancestors: [plan.history.id])
+    var standing = MemberStanding(ClusterIdentity(cluster: 7, member: NodeID(2)), history: successor)
+    standing.knowsPeerStarted = true
+    _ = historyGuard.meet(
+      .init(peer: NodeID(2), standing: standing, isDialled: false, isAddressed: true, isFoundedOtherwise: false))
+    #expect(historyGuard.verdict == (seconds == 1 ? .outgrown : nil))
+  }
+
   @Test func aSalvagedMemberAtAnotherURLLooksForItsOriginalToo() throws {
     let opened = try openUsed()
     try HistoryFiles(in: "/m", on: files).beginSalvage()

@@ -24,7 +24,8 @@ import Primitives
 // Two calls count, since a lone member has no address to dial. One comes from a serving cluster, to a founder that it
 // has seen run and that has never served with a peer: that founder has lost its disk, and begun again from its flags.
 // The other comes from an unknown member of the same history, to a copy that has just been put in place: that copy is
-// from before its cluster grew.
+// from before its cluster grew. A call from a successor says the same, but counts only right after the start, since a
+// test cluster with a wrong address may call too.
 //
 // What is left out: threads, clocks and I/O, which belong to `HistoryKeeper` and to the simulator.
 
@@ -94,6 +95,8 @@ public struct HistoryGuard: Sendable {
 
   /// How long a returning member waits for a peer that has kept serving: a few of that peer's attempts to dial.
   static let returnTimeout: Duration = .seconds(2)
+  /// For how long after its start a lone copy gives way to a successor that calls.
+  private static let successorsCallTimeout: Duration = .seconds(5)
   /// How many election timeouts a member that has served waits for its quorum.
   private static let electionsForQuorum: Int = 10
   /// How long a peer counts as foreign after it was last met. A peer that is refused dials twice a second.
@@ -121,6 +124,8 @@ public struct HistoryGuard: Sendable {
   /// The newest member list, never one of the earlier lists that a member passes through while it catches up.
   private var members: [ClusterMember]
   private var now: Instant = .origin
+  /// The time of the first `observe`.
+  private var start: Instant?
   /// Whether the member's cluster has ever had another member.
   private var hasHadPeers: Bool
   /// Whether the files may be a copy, and name no peer. The member then gives peers a moment to call before it serves.
@@ -191,7 +196,7 @@ public struct HistoryGuard: Sendable {
 
   /// Call this before each of the other events, and now and then.
   public mutating func observe(_ status: ReplicaStatus, now: Instant) {
-    (self.status, self.now) = (status, now)
+    (self.status, self.now, start) = (status, now, start ?? now)
     if status.isReady {
       history.follow(logged: status.history)
       members = status.members
@@ -284,8 +289,12 @@ public struct HistoryGuard: Sendable {
       if isMajority(foreignMembers) {
         verdict = .outnumbered(by: history.id != 0 && other?.history.id != 0 ? other?.history : nil)
       }
-    } else if let other, meeting.isAddressed || listsThisAddress(other), contradictsFounding(other) {
-      verdict = hasHadPeers ? .wiped : .foundedAgain(beside: other.history)
+    } else if let other, meeting.isAddressed || listsThisAddress(other) {
+      if contradictsFounding(other) {
+        verdict = hasHadPeers ? .wiped : .foundedAgain(beside: other.history)
+      } else if outgrowsCopy(other) {
+        verdict = .outgrown
+      }
     }
     return .refused(reason)
   }
@@ -308,6 +317,11 @@ public struct HistoryGuard: Sendable {
   private func contradictsFounding(_ other: MemberStanding) -> Bool {
     history.cause == .founding && (!hasHadPeers || hasEmptyLog && !hasServed) && other.servingTerm != nil
       && other.knowsPeerStarted && !other.history.descends(from: history) && !history.hasOutlived(other.history)
+  }
+
+  private func outgrowsCopy(_ other: MemberStanding) -> Bool {
+    isLoneCopy && now < (start ?? now).advanced(by: Self.successorsCallTimeout) && other.knowsPeerStarted
+      && other.history.replacesAncestors && other.history.descends(from: history) && !history.hasOutlived(other.history)
   }
 
   private mutating func meetSuccessor(_ successor: ClusterHistory, at peer: NodeID) {
