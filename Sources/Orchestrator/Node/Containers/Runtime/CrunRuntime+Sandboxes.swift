@@ -211,6 +211,7 @@ extension CrunRuntime {
       client.close()
       throw RuntimeError(.notFound, "the sandbox is stopping")
     }
+    noticeEarlyEnd(of: client, in: record.id)
     // One that is slow to answer, on a disk that hangs say, keeps no other pod waiting: until it does, its containers
     // are as it wrote them last. A stream can be left; the end of a task can't.
     let (answers, answer) = AsyncStream<Never>.makeStream()
@@ -260,6 +261,7 @@ extension CrunRuntime {
       // The next agent would end a sandbox that still has this mark.
       try Disk.removeTree(SandboxFiles.unfinished(directory(id)))
       state.withLock { $0.add(Sandbox(record: connected, isReady: true, client: client, shim: started), as: id) }
+      noticeEarlyEnd(of: client, in: id)
       return id
     } catch {
       let failed = process

@@ -311,6 +311,9 @@ public final class CrunRuntime: ContainerRuntime {
       onEnd: { [weak self] in self?.shimHasEnded(id) })
   }
 
+  /// Call this once a sandbox has its client, since an earlier end of the connection was ignored.
+  func noticeEarlyEnd(of client: ShimClient, in id: SandboxID) { if client.hasEnded { shimHasEnded(id) } }
+
   /// A shim's connection has ended. If nobody asked it to end, it is replaced, or else the sandbox is lost.
   private func shimHasEnded(_ id: SandboxID) {
     let lost: SandboxRecord? = state.withLock { state in

@@ -71,6 +71,8 @@ final class ShimClient: Sendable {
     }
   }
 
+  var hasEnded: Bool { state.withLock { $0.hasEnded } }
+
   func close() { channel.close(mode: .all, promise: nil) }
 
   private static var ended: RuntimeError {
