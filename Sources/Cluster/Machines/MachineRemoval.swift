@@ -38,6 +38,10 @@ public struct MachineRemoval {
 
   /// Follows a `LeavePlan`, then deletes the Node. `stop` stops everything that runs on this machine.
   public func leave(stop: () async throws -> Void) async throws {
+    if let name = state.firstNode?.name, hasLeft {
+      return say(
+        "this machine has already left its cluster. If its Node is still there, \(Self.advice(toRemove: name))")
+    }
     let others = ServerFile(directory: directory).servers
     let plan = try LeavePlan(state, knowsOtherAPIServers: !others.isEmpty)
     try await checkIsNoCopy()
@@ -49,7 +53,7 @@ public struct MachineRemoval {
     say("this machine has left its cluster; its volumes and images are in \(directory)")
     guard let name = state.firstNode?.name else { return }
     guard let credentials else {
-      return say("to delete its Node, run on a control-plane machine: martlet remove \(name)")
+      return say("to delete its Node, \(Self.advice(toRemove: name))")
     }
     // The API server lets a node delete its own Node only with this User-Agent.
     let api: APIClient = try APIClient(credentials, userAgent: "martlet-leave")
@@ -59,7 +63,21 @@ public struct MachineRemoval {
     if let host = addresses.first(where: { $0["type"] == "InternalIP" })?["address"].string, !isOwn(host) {
       return say("node \(name) stays, since it is at \(host), which is not this machine")
     }
-    try await deleteNode(name, uid: node.map { NodeView($0).uid }, by: api)
+    // The credentials are gone from the disk, so repeating the command would not help.
+    do { try await deleteNode(name, uid: node.map { NodeView($0).uid }, by: api) } catch let failure as StartFailure {
+      say("warning: \(failure); \(Self.advice(toRemove: name))")
+    }
+  }
+
+  private static func advice(toRemove name: String) -> String {
+    "run on a control-plane machine: martlet remove \(name)"
+  }
+
+  /// Leaving keeps nothing of the state but the first node.
+  private var hasLeft: Bool {
+    var left: MachineState = MachineState()
+    left.firstNode = state.firstNode
+    return state == left && !Disk.exists(directory + "/store")
   }
 
   private func isOwn(_ host: String) -> Bool {
@@ -144,6 +162,7 @@ public struct MachineRemoval {
   /// - Parameter uid: keeps a retry from deleting the Node of a machine that has joined under the same name.
   private func deleteNode(_ name: String, uid: String? = nil, by api: APIClient) async throws {
     // The store may be choosing a new leader.
+    let deadline: ContinuousClock.Instant = .now + .seconds(20)
     for attemptsLeft in (0..<10).reversed() {
       do {
         try await api.delete(.nodes, name: name, uid: uid)
@@ -151,7 +170,7 @@ public struct MachineRemoval {
       } catch let error as StatusError where error.isObjectOutdated {
         break
       } catch {
-        guard attemptsLeft > 0 else { throw StartFailure("cannot delete node \(name)", cause: error) }
+        guard attemptsLeft > 0, .now < deadline else { throw StartFailure("cannot delete node \(name)", cause: error) }
         try await Task.sleep(for: .milliseconds(500))
       }
     }

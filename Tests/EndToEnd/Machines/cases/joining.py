@@ -119,6 +119,7 @@ class Joining(Case):
         self.assertRegex(outcome.errors, "has joined as named, not other.*martlet leave")
         host.launch(["martlet", "up"]).wait_for_text("The node is ready")
         host.martlet("leave", "--data-dir", host.data)
+        self.assertIn("has already left", host.martlet("leave", "--data-dir", host.data).output)
 
     def test_a_clock_that_is_off(self) -> None:
         if not shutil.which("faketime"):
