@@ -80,7 +80,8 @@ public struct SnapshotSaver: Sendable {
         }
       }
     }
-    throw StartFailure("every download of the store's snapshot failed (\(reasons.joined(separator: "; ")))")
+    throw StartFailure(
+      "no member of the store gave a snapshot that could be saved (\(reasons.joined(separator: "; ")))")
   }
 
   private func download(from endpoint: String, to path: String, checksQuorum: Bool) async throws {
