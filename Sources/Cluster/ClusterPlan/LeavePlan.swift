@@ -33,10 +33,7 @@ public struct LeavePlan: Sendable {
     switch step {
     case .change: step = .listMembers
     case .stop: step = .deleteData
-    case .deleteData:
-      var left = MachineState()
-      left.firstNode = state.firstNode
-      step = .finish(left)
+    case .deleteData: step = .finish(state.afterLeaving)
     case .listMembers, .finish: break
     }
   }

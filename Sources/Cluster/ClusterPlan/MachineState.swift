@@ -76,6 +76,13 @@ public struct MachineState: Codable, Equatable, Sendable {
 
   public static let fileName = "machine.json"
 
+  /// What a machine keeps when it leaves its cluster: only its first node's name and folder.
+  public var afterLeaving: MachineState {
+    var left: MachineState = MachineState()
+    left.firstNode = firstNode
+    return left
+  }
+
   /// Whether the machine depends on others.
   public var hasPeers: Bool { workerOf != nil || store?.peers.isEmpty == false }
 

@@ -24,8 +24,7 @@ public struct MachineRemoval {
     let (state, files): (MachineState, OwnFiles) = try (
       (try? MachineState(directory: directory)) ?? MachineState(), OwnFiles(in: directory)
     )
-    var left: MachineState = MachineState()
-    left.firstNode = state.firstNode
+    var left: MachineState = state.afterLeaving
     // A copy needs another name than its original.
     if Disk.exists("\(directory)/\(CopyMark.fileName)"), let name = try? NodeName.ofThisMachine() {
       left.firstNode = state.firstNode.map { MachineState.FirstNode(baseName: name, name: name, folder: $0.folder) }
@@ -73,12 +72,7 @@ public struct MachineRemoval {
     "run on a control-plane machine: martlet remove \(name)"
   }
 
-  /// Leaving keeps nothing of the state but the first node.
-  private var hasLeft: Bool {
-    var left: MachineState = MachineState()
-    left.firstNode = state.firstNode
-    return state == left && !Disk.exists(directory + "/store")
-  }
+  private var hasLeft: Bool { state == state.afterLeaving && !Disk.exists(directory + "/store") }
 
   private func isOwn(_ host: String) -> Bool {
     guard let address = IPAddress(host) else { return false }

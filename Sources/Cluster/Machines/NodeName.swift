@@ -3,6 +3,7 @@ import KubeAPI
 import Linux
 import Logging
 import Primitives
+import StoreMember
 
 /// The rules for a node's name: an RFC 1123 subdomain that also fits into the label `kubernetes.io/hostname`.
 public enum NodeName {
@@ -18,6 +19,17 @@ public enum NodeName {
     throw UsageFailure(
       "\(origin) '\(name)' is not a valid node name: give a --node-name of at most \(mostBytes) letters, digits, "
         + "'-' and '.', with a letter or digit at both ends and around each dot")
+  }
+
+  /// A machine's name in the verdict: its first node's, or else its host's name and its address.
+  public static func ofMachine(firstNode: String?, address: String) -> String {
+    firstNode ?? "\(Machine.hostname) (\(address))"
+  }
+
+  /// Why a worker doesn't start under a new name.
+  public static func refusal(ofRenaming joined: String, to name: String, in directory: String) -> String {
+    "this machine has joined as \(joined), not \(name). Start it with --node-name \(joined); or, to rename it, run "
+      + "'martlet leave --data-dir \(directory.shellWord)' and join again"
   }
 
   /// The default name: the host name in lower case, with `-` for each character that a name can't have. Prints a notice

@@ -57,9 +57,7 @@ extension Preflight {
       let user = (try? NIOSSLCertificate(bytes: pem, format: .pem))?.subjectCommonName, user.hasPrefix(prefix),
       case let joined = user.dropFirst(prefix.count), joined != name
     else { return }
-    throw StartFailure(
-      "this machine has joined as \(joined), not \(name). Start it with --node-name \(joined); or, to rename it, run "
-        + "'martlet leave --data-dir \(directory.shellWord)' and join again")
+    throw StartFailure(NodeName.refusal(ofRenaming: String(joined), to: name, in: directory))
   }
 
   /// Also makes the parts' folders. Saving the `MachineState` afterwards syncs their names.

@@ -84,9 +84,9 @@ extension Installation {
     let client: APIClient = try APIClient(try await blocking { try kubeconfig() }, userAgent: Self.userAgent)
     do {
       let status: Value = try await Self.answer(within: timeout * 0.8) { try await client.get("/ui/data/status") }
-      // A machine has the name of its first node. Without one, it has its host's name and its address.
-      let nodeless: String = "\(Machine.hostname) (\((try? state.get())?.address ?? ""))"
-      return VerdictFacts(status: status, machine: (try? nodes.get())?.first?.name ?? nodeless).findings
+      let machine: String = NodeName.ofMachine(
+        firstNode: (try? nodes.get())?.first?.name, address: (try? state.get())?.address ?? "")
+      return VerdictFacts(status: status, machine: machine).findings
     } catch {
       throw Finding.skipped(
         "NoAPI", ConnectionFailureText.plain("cannot get the verdict: \(error)"), remedy: "see the 'api' check")

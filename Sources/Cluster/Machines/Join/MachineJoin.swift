@@ -70,7 +70,7 @@ public struct MachineJoin: Sendable {
     let known = state.firstNode.flatMap { NodeName.isValid($0.name) || state.workerOf != nil ? $0.name : nil }
     let name = try options.nodeName ?? known ?? NodeName.ofThisMachine()
     if state.workerOf != nil, let first = state.firstNode, first.name != name {
-      throw StartFailure("this machine has joined as \(first.name), not \(name): run 'martlet leave' to rejoin")
+      throw StartFailure(NodeName.refusal(ofRenaming: first.name, to: name, in: directory))
     }
     let folder = try state.nodeFolder(hasFolder: OwnFiles(in: directory).has) ?? (request.isControlPlane ? "node" : "")
     state.firstNode = MachineState.FirstNode(baseName: name, name: name, folder: folder)

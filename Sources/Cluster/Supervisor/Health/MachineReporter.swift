@@ -180,8 +180,7 @@ actor MachineReporter {
 }
 
 extension ClusterShape {
-  /// The machine's name in the verdict: that of its first node.
-  var machineName: String { nodes.first?.name ?? "\(Machine.hostname) (\(address))" }
+  var machineName: String { NodeName.ofMachine(firstNode: nodes.first?.name, address: "\(address)") }
 
   /// The machine's own credentials.
   var ownKubeconfig: String { isWorker ? nodes.first.map(kubeconfig(of:)) ?? "" : kubeconfig }
