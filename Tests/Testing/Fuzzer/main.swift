@@ -1,6 +1,8 @@
 import Mutation
 
-#if !ORCHESTRATOR
+#if ORCHESTRATOR
+  import Primitives
+#else
   import FuzzTargets
 #endif
 #if canImport(Glibc)
@@ -37,6 +39,25 @@ guard CommandLine.arguments.count > 1, let target = FuzzTarget(rawValue: Command
   /// libFuzzer brings a `main` along that names it; ours is the one that runs.
   @_cdecl("LLVMFuzzerTestOneInput")
   func testOneInput(_ bytes: UnsafePointer<UInt8>?, _ size: Int) -> CInt { 0 }
+
+  #if ORCHESTRATOR
+    @_silgen_name("LLVMFuzzerMutate")
+    func mutateBytes(_ bytes: UnsafeMutablePointer<UInt8>, _ size: Int, _ capacity: Int) -> Int
+
+    nonisolated(unsafe) var tokenMutator: Mutator = Mutator(seeds: target.seeds, seed: .random(in: 0 ... .max))
+
+    /// Most of libFuzzer's own mutations break a text format's grammar, so two in three edit tokens or JSON instead.
+    @_cdecl("LLVMFuzzerCustomMutator")
+    public func mutate(_ bytes: UnsafeMutablePointer<UInt8>, _ size: Int, _ capacity: Int, _ seed: UInt32) -> Int {
+      var random: RandomSource = RandomSource(seed: UInt64(seed))
+      if random.oneIn(3) { return mutateBytes(bytes, size, capacity) }
+      let input: [UInt8] = Array(UnsafeBufferPointer(start: bytes, count: size))
+      let output: [UInt8] = (random.oneIn(3) ? nil : JSONMutator.mutated(input, &random)) ?? tokenMutator.edited(input)
+      guard (1...capacity).contains(output.count) else { return mutateBytes(bytes, size, capacity) }
+      bytes.update(from: output, count: output.count)
+      return output.count
+    }
+  #endif
 
   // libFuzzer's arguments are the rest; its corpus folder gets the seeds first.
   if let folder = CommandLine.arguments.dropFirst(2).first(where: { !$0.hasPrefix("-") }) {

@@ -44,7 +44,14 @@ public struct Mutator {
 
   public mutating func next() -> [UInt8] {
     if random.oneIn(4) { return Self.damaged(seeds, &random) }
-    var tokens = pick(tokenized)
+    return edited(pick(tokenized))
+  }
+
+  /// Another input with a few of its tokens edited. New tokens come from the seeds.
+  public mutating func edited(_ input: [UInt8]) -> [UInt8] { edited(Self.tokens(of: input)) }
+
+  private mutating func edited(_ original: [Token]) -> [UInt8] {
+    var tokens: [Token] = original
     for _ in 0...random.below(4) where !tokens.isEmpty {
       let range = run(in: tokens)
       let (first, kind) = (range.lowerBound, Self.kind(of: tokens[range.lowerBound]))

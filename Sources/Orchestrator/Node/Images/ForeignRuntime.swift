@@ -6,7 +6,9 @@ import Linux
 extension Image {
   /// An image in another store.
   public init(id: Digest, manifest: Digest, names: [String], size: Int64, configuration: Value) {
-    self.init(id: id, manifest: manifest, names: names, layers: [], size: size, configuration: .init(configuration))
+    self.init(
+      id: id, manifest: manifest, names: names, layers: [], size: Self.bounded(size: size),
+      configuration: .init(configuration))
   }
 }
 

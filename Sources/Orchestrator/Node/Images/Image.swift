@@ -55,6 +55,9 @@ public struct Image: Sendable, Equatable {
 }
 
 extension Image {
+  /// A size that a manifest or another runtime states, cut to a range in which sums of sizes can't overflow.
+  static func bounded(size: Int64) -> Int64 { min(max(size, 0), 1 << 50) }
+
   /// An image without layers.
   package init(named name: String) {
     let digest = Digest(of: Array(name.utf8))

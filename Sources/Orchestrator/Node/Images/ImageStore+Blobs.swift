@@ -75,9 +75,8 @@ extension ImageStore {
 
   /// A download that fills the disk would get pods evicted, and fail all the same.
   private func checkDownload(of blobs: [(digest: Digest, size: Int64)]) throws {
-    // The bound keeps the sum from overflowing.
     let needed: Int64 = blobs.reduce(0) {
-      $0 + max(0, min($1.size, 1 << 50) - Disk.size(of: "\(incoming)/\($1.digest.hex)").bytes)
+      $0 + max(0, Image.bounded(size: $1.size) - Disk.size(of: "\(incoming)/\($1.digest.hex)").bytes)
     }
     guard let disk = Disk.capacity(of: root), case let room = max(0, disk.available - leastFreeBytes), needed > room
     else { return }

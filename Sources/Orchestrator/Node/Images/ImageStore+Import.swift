@@ -103,14 +103,8 @@ extension ImageStore {
     func read(_ digest: Digest) throws -> Value {
       try document("\(source)/blobs/sha256/\(digest.hex)", digest: digest)
     }
-    var candidates: [(descriptor: Value, name: String?)] = []
-    for descriptor in descriptors {
-      try collect(
-        descriptor, name: Self.name(of: descriptor), architecture, depth: 0, read, &candidates)
-    }
-    let platform: ImagePlatform = ImagePlatform(architecture: architecture)
-    let nativeNames: [String?] = candidates.filter { !platform.isFallback($0.descriptor["platform"]) }.map(\.name)
-    candidates.removeAll { platform.isFallback($0.descriptor["platform"]) && nativeNames.contains($0.name) }
+    let search: ManifestSearch = ManifestSearch(platform: ImagePlatform(architecture: architecture), read: read)
+    let candidates: [ManifestSearch.Found] = try search.manifests(behind: descriptors)
     guard !candidates.isEmpty else {
       throw ImageError(.notFound, "\(source): no image for linux/\(architecture) in it")
     }
@@ -166,43 +160,6 @@ extension ImageStore {
     }
     try addToIndex(entries)
     return images
-  }
-
-  /// Finds the manifests for this machine behind a descriptor, which may be of an index.
-  private func collect(
-    _ descriptor: Value, name: String?, _ architecture: String, depth: Int,
-    _ read: (Digest) throws -> Value, _ found: inout [(descriptor: Value, name: String?)]
-  ) throws {
-    guard found.count < Limits.manifests, depth < 4 else {
-      throw ImageError(.refused, "the layout holds too many or too deeply nested manifests")
-    }
-    let platform = ImagePlatform(architecture: architecture)
-    guard platform.rank(descriptor["platform"]) != nil else { return }
-    guard let digest = Digest(descriptor["digest"].string ?? "") else {
-      throw ImageError(.corrupt, "the image has a descriptor without a sha256 digest")
-    }
-    let type = descriptor["mediaType"].string ?? ""
-    if type.hasSuffix("image.index.v1+json") || type.hasSuffix("manifest.list.v2+json") {
-      let start = found.count
-      for child in platform.candidates(in: try read(digest)) {
-        let childName = name ?? Self.name(of: child)
-        // The best variant comes first, and the layout may lack the blobs of the others.
-        if child.has("platform"), found[start...].contains(where: { $0.name == childName }) { continue }
-        try collect(child, name: childName, architecture, depth: depth + 1, read, &found)
-      }
-      if found.count == start + 1 { found[start].descriptor["annotations"][Self.indexAnnotation] = Value("\(digest)") }
-    } else if type.hasSuffix("image.manifest.v1+json") || type.hasSuffix("manifest.v2+json") {
-      let configuration = try read(digest)["config"]
-      // Attestations are manifests too, of no platform.
-      guard let id = Digest(configuration["digest"].string ?? ""), let own = try? read(id) else { return }
-      var descriptor: Value = descriptor
-      if descriptor["platform"]["architecture"].isEmpty, platform.isFallback(own) {
-        descriptor["platform"] = ["os": "linux", "architecture": own["architecture"]]
-      }
-      // The index decides: cross-builds often leave the builder's architecture in the configuration.
-      guard Self.isImage(own, for: descriptor["platform"]["architecture"].isEmpty ? architecture : nil) else { return }
-      found.append((descriptor, name))
-    }
   }
 
   /// Whether a configuration is that of an image that runs on an architecture. One that names no platform does.

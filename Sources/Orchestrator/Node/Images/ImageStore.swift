@@ -38,6 +38,8 @@ public struct ImageStore: Sendable {
     static let layers = 500
     /// Images in one layout to import.
     static let manifests = 128
+    /// The descriptors that an import follows. Nested indexes can list one another's entries many times over.
+    static let descriptors: Int = 4_096
   }
 
   static let nameAnnotation = "org.opencontainers.image.ref.name"
@@ -174,9 +176,7 @@ public struct ImageStore: Sendable {
     let unpacked = zip(Self.chainIDs(of: digests), digests).map { Disk.exists(layerPath($0)) ? $0 : $1 }
     return Image(
       id: id, manifest: manifestDigest, names: name.map { [$0] } ?? [], diffIDs: digests, layers: unpacked,
-      size: compressed.reduce(configurationDescriptor["size"].integer ?? 0) {
-        $0.addingReportingOverflow(max(0, $1["size"].integer ?? 0)).partialValue
-      },
+      size: (compressed + [configurationDescriptor]).reduce(0) { $0 + Image.bounded(size: $1["size"].integer ?? 0) },
       configuration: Image.Configuration(configuration["config"]))
   }
 

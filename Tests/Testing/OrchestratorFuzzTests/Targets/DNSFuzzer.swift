@@ -2,13 +2,14 @@ import DNS
 import Primitives
 
 /// The answer to a pod's question fits its datagram and reads as the records that were given. The records of another
-/// server's answer read the same when they are passed on.
+/// server's answer read the same when they are passed on, and the cache changes only its id and TTLs.
 enum DNSFuzzer: Fuzzer {
   static func run(_ bytes: [UInt8]) -> Bool {
     if let query = try? DomainNameQuery(bytes) {
       checkAnswer(to: query, id: bytes.prefix(2))
       return true
     }
+    checkCache(of: bytes)
     guard let services = try? DomainNameMessage.serviceRecords(in: bytes),
       let addresses = try? DomainNameMessage.addresses(in: bytes)
     else { return false }
@@ -31,6 +32,16 @@ enum DNSFuzzer: Fuzzer {
     let isTruncated = answer[2] & 2 != 0
     invariant(addresses.starts(with: read), "an answer with other records")
     invariant(isTruncated == (1..<addresses.count).contains(read.count), "records are missing, and nothing says so")
+  }
+
+  private static func checkCache(of response: [UInt8]) {
+    // The query begins with the response's question, whatever its length.
+    let query: [UInt8] = [0x56, 0x78] + response.dropFirst(2).prefix(300)
+    var cache: DomainNameCache = DomainNameCache()
+    cache.add(response, to: query, now: .zero)
+    invariant(cache.response(to: query, now: .seconds(30)) == nil, "a response is cached for too long")
+    guard let cached = cache.response(to: query, now: .zero) else { return }
+    invariant(cached.count == response.count && cached.starts(with: query.prefix(12)), "the cache changes a response")
   }
 
   /// With a fixed id, so that the seeds are the same in every run.

@@ -6,6 +6,7 @@
 enum FuzzTarget: String, CaseIterable, Sendable {
   case tar
   case images
+  case manifests
   case toml
   case http1
   case paths
@@ -17,6 +18,8 @@ enum FuzzTarget: String, CaseIterable, Sendable {
   case protobuf
   case objects
   case patches
+  case ownership
+  case webhooks
   case selectors
   case scalars
   case cel
@@ -35,6 +38,7 @@ enum FuzzTarget: String, CaseIterable, Sendable {
     switch self {
     case .tar: TarFuzzer.self
     case .images: ImageFuzzer.self
+    case .manifests: ManifestFuzzer.self
     case .toml: TOMLFuzzer.self
     case .http1: HTTP1Fuzzer.self
     case .paths: PathFuzzer.self
@@ -46,6 +50,8 @@ enum FuzzTarget: String, CaseIterable, Sendable {
     case .protobuf: ProtobufFuzzer.self
     case .objects: ObjectFuzzer.self
     case .patches: PatchFuzzer.self
+    case .ownership: OwnershipFuzzer.self
+    case .webhooks: WebhookFuzzer.self
     case .selectors: SelectorFuzzer.self
     case .scalars: ScalarFuzzer.self
     case .cel: ExpressionFuzzer.self

@@ -37,12 +37,14 @@ enum ObjectFuzzer: Fuzzer {
     return true
   }
 
-  /// Equal, except for the unused bits at the end of base64.
+  /// Equal, except for the unused bits at the end of base64, and for empty lists, which protobuf can't express.
   private static func areSame(_ a: Value, _ b: Value) -> Bool {
     switch (a, b) {
     case (.string(let a), .string(let b)): a == b || Base64.decode(a).map { $0 == Base64.decode(b) } ?? false
     case (.array(let a), .array(let b)): a.elementsEqual(b, by: areSame)
-    case (.object(let a), .object(let b)): a.count == b.count && a.members.allSatisfy { areSame($0.value, b[$0.key]) }
+    case (.object, .object):
+      (a.members + b.members.filter { !a.has($0.key) }).allSatisfy { areSame(a[$0.key], b[$0.key]) }
+    case (.null, .array(let items)): items.isEmpty
     default: a == b
     }
   }

@@ -74,7 +74,8 @@ struct AdmissionAnswer: Sendable, Equatable {
   /// What the client is told, in the webhook's words as far as it has any.
   private static func refusal(by webhook: String, _ status: Value) -> StatusError {
     var error = StatusError(status: status, code: 400)
-    error.code = max(error.code, 400)
+    // The code becomes the response's status, which must have three digits and must not mean success.
+    if !(400...999).contains(error.code) { error.code = 400 }
     let why = [status["message"], status["reason"]].compactMap(\.string).first { !$0.isEmpty }
     error.message =
       "admission webhook \(quoted(webhook)) denied the request" + (why.map { ": \($0)" } ?? " without explanation")
