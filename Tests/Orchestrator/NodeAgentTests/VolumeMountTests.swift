@@ -42,6 +42,40 @@ import Testing
     #expect(try !request("ReadWriteOnce", isReadOnly: true).changesOwner(["fsGroupPolicy": "File"]))
   }
 
+  @Test(arguments: [
+    ("'allocatedResourceStatuses':{'storage':'NodeResizePending'}", "1", true, true),
+    ("'allocatedResourceStatuses':{'storage':'NodeResizeInProgress'}", "1", true, true),
+    ("'allocatedResourceStatuses':{'storage':'NodeResizeInfeasible'}", "2", false, false),
+    ("'allocatedResourceStatuses':{'storage':'ControllerResizeInProgress'}", "2", false, false),
+    ("'allocatedResources':{'storage':'1'}", "1", false, false), ("", "2", true, true), ("", "1", false, true),
+  ])
+  func `the node expands in its turn, or after the volume's owner`(
+    status: String, request: String, always: Bool, atChecks: Bool
+  ) {
+    let claim: Value = json("{'spec':{'resources':{'requests':{'storage':'\(request)'}}},'status':{\(status)}}")
+    #expect(VolumeManager.mayExpand(claim, from: 1, checksVolume: false) == always)
+    #expect(VolumeManager.mayExpand(claim, from: 1, checksVolume: true) == atChecks)
+  }
+
+  @Test func `a failed expansion is dated by its first failure`() {
+    let (error, start): (MountError, Timestamp) = (MountError("full"), Timestamp(secondsSinceEpoch: 1_000))
+    let first: Value = VolumeManager.failureCondition(error, of: [:], now: start)
+    #expect(first["lastTransitionTime"] == Value(start))
+    let claim: Value = ["status": ["conditions": [first]]]
+    #expect(VolumeManager.failureCondition(error, of: claim, now: start.adding(.seconds(10))) == first)
+  }
+
+  @Test func `fsGroup reaches files whose names are not UTF-8`() throws {
+    try withFolder { folder in
+      let path: [CChar] = (Array(folder.utf8) + [UInt8(ascii: "/"), 0xE9, 0]).map { CChar(truncatingIfNeeded: $0) }
+      try #require(mkdir(path, 0o700) == 0)
+      try VolumeGroup(group: getgid(), trustsRoot: false).own(folder)
+      var info: stat = stat()
+      try #require(lstat(path, &info) == 0)
+      #expect(info.st_mode & 0o7777 == 0o2770)
+    }
+  }
+
   @Test func `only a driver that counts writers gets the newer access modes`() throws {
     let requests = try ["ReadWriteOnce", "ReadWriteOncePod", "ReadOnlyMany", "ReadWriteMany"].map { try request($0) }
     #expect(requests.map { $0.capability([]).accessMode.value } == [1, 1, 3, 5])

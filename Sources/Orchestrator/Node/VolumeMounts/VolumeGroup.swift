@@ -63,7 +63,8 @@ public struct VolumeGroup: Sendable {
   private func own(_ file: borrowing Descriptor, _ info: stat, level: Int) {
     let place = "/proc/self/fd/\(file.number)"
     if info.st_mode & S_IFMT == S_IFDIR, level < Self.mostLevels {
-      for name in Disk.names(in: place) {
+      // A name needn't be UTF-8.
+      for name in (try? Disk.rawNames(of: ".", in: file.number, place)) ?? [] {
         let number = openat(file.number, name, CLINUX_OPEN_PATH | O_NOFOLLOW | O_CLOEXEC)
         guard number >= 0 else { continue }
         let inner = Descriptor(owning: number)

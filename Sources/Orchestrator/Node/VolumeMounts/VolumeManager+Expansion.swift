@@ -13,11 +13,13 @@ extension VolumeManager {
     else { return }
     let mount: Mount = Mount(MountRecord(request, root: root))
     (mount.isStandIn, mount.pod, mount.record.isReady) = (true, pod, !isNew)
-    await expand(mount, request)
+    await expand(mount, request, checksVolume: isNew)
   }
 
   /// A failure is an event: the pod can use the volume at its old size.
-  func expand(_ mount: Mount, _ request: MountRequest) async {
+  ///
+  /// - Parameter checksVolume: whether to spend a request on a PersistentVolume whose claim asks for nothing.
+  func expand(_ mount: Mount, _ request: MountRequest, checksVolume: Bool) async {
     // A read-only volume can't grow, which is reported once, at its mount.
     if request.isReadOnly, mount.record.isReady { return }
     guard !mount.refusesOnlineExpansion, let name = request.spec["claimRef"]["name"].string,
@@ -30,21 +32,44 @@ extension VolumeManager {
       && !claim["metadata"]["annotations"].has("volume.kubernetes.io/node-expand-not-required")
     let size = isForEachNode ? mount.sizeBytes ?? reported : reported
     mount.sizeBytes = size
-    let state = claim["status"]["allocatedResourceStatuses"]["storage"].string
-    guard state?.hasPrefix("NodeResize") ?? (Self.bytes(claim["spec"]["resources"]["requests"]) ?? 0 > size),
-      state != "NodeResizeInfeasible"
+    guard Self.mayExpand(claim, from: size, checksVolume: checksVolume),
+      let capacity: Value = try? await client.get(.volumes, name: request.name)["spec"]["capacity"],
+      let wanted: Int64 = Self.bytes(capacity), wanted > size
     else { return }
+    let isOnline: Bool = mount.record.isReady
     do {
-      try await step("MountVolume.NodeExpandVolume", mount) { try await grow(mount, request, claim, from: size) }
+      try await step(isOnline ? "NodeExpandVolume.NodeExpandVolume" : "MountVolume.NodeExpandVolume", mount) {
+        try await grow(mount, request, claim, to: capacity, bytes: wanted)
+      }
     } catch {
-      warn(mount, "FileSystemResizeFailed", error)
+      warn(mount, isOnline ? "VolumeResizeFailed" : "FileSystemResizeFailed", error)
+      if request.isReadOnly { events.record(claim, .warning, reason: "FileSystemResizeFailed", message: "\(error)") }
     }
+  }
+
+  /// Whether it is the node's turn, provided that the PersistentVolume is larger than `size`.
+  static func mayExpand(_ claim: Value, from size: Int64, checksVolume: Bool) -> Bool {
+    if let state: String = claim["status"]["allocatedResourceStatuses"]["storage"].string {
+      return state == "NodeResizePending" || state == "NodeResizeInProgress"
+    }
+    // Without a resizer that keeps the claim's status, the volume's owner may raise the capacity alone.
+    return bytes(claim["spec"]["resources"]["requests"]) ?? 0 > size
+      || checksVolume && !claim["status"].has("allocatedResources")
+  }
+
+  /// The condition keeps its time while the attempts fail, so that a retry changes nothing in the claim.
+  static func failureCondition(_ error: any Error, of claim: Value, now: Timestamp) -> Value {
+    let known: Value? = claim["status"]["conditions"].elements.first { $0["type"] == "NodeResizeError" }
+    return [
+      "type": "NodeResizeError", "status": "True", "message": Value("\(error)"),
+      "lastTransitionTime": known?.find("lastTransitionTime") ?? Value(now),
+    ]
   }
 
   private static func bytes(_ resources: Value) -> Int64? { resources["storage"].quantity?.value }
 
   /// Nil for a driver that needs no expansion on the node.
-  private func resizer(_ mount: Mount, _ request: MountRequest, bytes: Int64) async throws -> (
+  private func resizer(_ mount: Mount, _ request: MountRequest, _ claim: Value, bytes: Int64) async throws -> (
     @Sendable () async throws -> Void
   )? {
     let record: MountRecord = mount.record
@@ -52,7 +77,11 @@ extension VolumeManager {
     if record.isLocal { return { try await DeviceMount(request: request, target: record.target).grow() } }
     let driver: CSIDriver = try driver(of: mount)
     let features = try await driver.features()
-    guard features.contains(.expansion) else { return nil }
+    guard features.contains(.expansion) else {
+      guard claim["status"]["allocatedResourceStatuses"].has("storage") else { return nil }
+      // The driver's resizer waits for this node, so the claim must say why nothing happens.
+      return { @Sendable in throw RPCError(.unimplemented, "the driver's node service can't expand volumes") }
+    }
     var call = Csi_ExpandRequest()
     (call.volumeID, call.path, call.capability) = (record.handle, record.target, request.capability(features))
     (call.range.requiredBytes, call.stagingPath) = (bytes, record.mayBeStaged ? record.staging : "")
@@ -60,10 +89,10 @@ extension VolumeManager {
     return { [call] in try await driver.call("NodeExpandVolume", call) }
   }
 
-  private func grow(_ mount: Mount, _ request: MountRequest, _ claim: Value, from size: Int64) async throws {
-    let capacity = try await client.get(.volumes, name: request.name)["spec"]["capacity"]
-    guard let wanted = Self.bytes(capacity), wanted > size else { return }
-    guard let resize = try await resizer(mount, request, bytes: wanted) else { return }
+  private func grow(_ mount: Mount, _ request: MountRequest, _ claim: Value, to capacity: Value, bytes wanted: Int64)
+    async throws
+  {
+    guard let resize = try await resizer(mount, request, claim, bytes: wanted) else { return }
     if request.isReadOnly { throw MountError("requested read-only file system") }
     let record: MountRecord = mount.record
     await takeTurn(record.uniqueName)
@@ -75,7 +104,7 @@ extension VolumeManager {
     }
     let conditions = claim["status"]["conditions"].elements.filter { $0["type"] != "NodeResizeError" }
     do { try await resize() } catch let error as RPCError where error.isFinal {
-      let failure: Value = ["type": "NodeResizeError", "status": "True", "message": Value("\(error)")]
+      let failure: Value = Self.failureCondition(error, of: claim, now: .wallClock())
       // The driver's resizer handles a changed request only after the node has marked the old size as infeasible.
       // The volume's capacity is no sign of such a change, because the driver may have rounded it up.
       let isSuperseded =

@@ -50,7 +50,7 @@ extension VolumeManager {
       let place: WritableKeyPath<Csi_PublishRequest, [String: String]> =
         policy["serviceAccountTokenInSecrets"] == true ? \.secrets : \.volumeContext
       call.volumeContext[Self.tokensKey] = nil
-      call[keyPath: place][Self.tokensKey] = try await tokens(policy, request)
+      call[keyPath: place][Self.tokensKey] = try await tokens(policy["tokenRequests"], mount, request)
       try await attempt(mount, \.mayBePublished, at: record.target) {
         try record.prepareTarget(node: nodeName, isInline: request.isInline)
         try await driver.call("NodePublishVolume", call)
@@ -187,9 +187,18 @@ extension VolumeManager {
   }
 
   /// The pod's tokens that the driver asks for, as JSON by audience.
-  private func tokens(_ policy: Value, _ request: MountRequest) async throws -> String? {
+  ///
+  /// A republish repeats them for four fifths of their life: drivers log in again whenever a token changes.
+  private func tokens(_ requests: Value, _ mount: Mount, _ request: MountRequest) async throws -> String? {
+    let now: ClockReading = .now()
+    if let known = mount.tokens, known.requests == requests, known.renewal.since(now) > .zero,
+      !now.wasSet(since: known.renewal)
+    {
+      return known.json
+    }
     var tokens: Value = [:]
-    for wanted in policy["tokenRequests"].elements {
+    var lifetime: Duration = Limits.tokenLifetime
+    for wanted in requests.elements {
       let audience = wanted["audience"].string ?? ""
       var spec: Value = ["audiences": audience.isEmpty ? [] : [Value(audience)]]
       spec["expirationSeconds"] = wanted["expirationSeconds"]
@@ -200,7 +209,10 @@ extension VolumeManager {
       let answer = try await client.create(
         .serviceAccounts, namespace: request.namespace, body, name: request.account, subresource: "token")
       tokens[audience] = answer["status"]
+      let left: Duration = answer["status"]["expirationTimestamp"].timestamp?.since(.wallClock()) ?? .zero
+      lifetime = min(lifetime, left, .seconds(answer["spec"]["expirationSeconds"].integer ?? 0))
     }
-    return tokens.isEmpty ? nil : tokens.jsonString
+    mount.tokens = tokens.isEmpty ? nil : (requests, tokens.jsonString, now.adding(lifetime * 4 / 5))
+    return mount.tokens?.json
   }
 }

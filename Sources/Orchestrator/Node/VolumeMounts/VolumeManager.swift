@@ -31,6 +31,8 @@ public actor VolumeManager {
     static let check: Duration = .seconds(10)
     /// The interval between usage measurements, between republish calls, and between repairs of the Node.
     static let refresh: Duration = .seconds(60)
+    /// A driver's tokens are renewed as if they lived no longer than this, which means daily.
+    static let tokenLifetime: Duration = .seconds(30 * 3_600)
     /// How long an unmount waits for the server.
     static let flush: Duration = .seconds(10)
     /// The maximum bytes of a command's output, such as that of `mount`, that an event quotes.
@@ -58,6 +60,8 @@ public actor VolumeManager {
     var refusesOnlineExpansion: Bool = false
     /// The file system's size as this node knows it; nil before the first check.
     var sizeBytes: Int64?
+    /// The tokens that the driver got last, for the CSIDriver's `tokenRequests`.
+    var tokens: (requests: Value, json: String, renewal: ClockReading)?
     var changed: @Sendable () -> Void = {}
     var task: Task<Void, Never>?
     /// The task's current wait, if it may be cancelled. Never a call to a driver, because a cancelled call could still
@@ -209,11 +213,11 @@ public actor VolumeManager {
         if !mount.record.isReady {
           try await makeReady(mount, request)
         } else if mount.record.isLocal {
-          await expand(mount, request)
+          await expand(mount, request, checksVolume: isDue)
         } else if mount.record.hasDriver {
           // After a restart the driver may not have registered yet. Don't warn, because the pod doesn't need it now.
           guard (try? driver(of: mount)) != nil else { throw CancellationError() }
-          await expand(mount, request)
+          await expand(mount, request, checksVolume: isDue)
           if isDue { try await republish(mount, request) }
         }
         if isDue {
@@ -222,6 +226,8 @@ public actor VolumeManager {
         }
         backoff.reset()
       } catch {
+        // The driver may have refused the tokens.
+        mount.tokens = nil
         if !mount.isLeaving { warn(mount, mount.record.isBlock ? "FailedMapVolume" : "FailedMount", error) }
         (delay, hasFailed) = (backoff.next(), !mount.record.isReady)
       }
@@ -262,10 +268,10 @@ public actor VolumeManager {
         mount.wait = Task { try await NFSMount.mount(request, target: target) }
         try await mount.wait?.value
       }
-      if mount.record.isLocal { await expand(mount, request) }
+      if mount.record.isLocal { await expand(mount, request, checksVolume: true) }
     } else {
       try await publish(mount, request, policy: policy(of: mount))
-      await expand(mount, request)
+      await expand(mount, request, checksVolume: true)
     }
     mount.wasMounted = MountTable.isMountPoint(target)
     try await update(mount) { $0.isReady = true }

@@ -218,7 +218,7 @@ public enum Disk {
   }
 
   /// The names in a directory as the kernel has them, each with the zero at its end.
-  static func rawNames(of name: String, in directory: Int32, _ path: String) throws(SystemError) -> [[CChar]] {
+  public static func rawNames(of name: String, in directory: Int32, _ path: String) throws(SystemError) -> [[CChar]] {
     let number = openat(directory, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard number >= 0 else { throw SystemError("open", path) }
     guard let entries = fdopendir(number) else {

@@ -192,6 +192,8 @@ class CSIVolumes(NodeCase):
         self.start_writer("persistent", node, self.claim("disk"))
         self.wait_for_event("persistent", "FailedMount", f'volume mode "Persistent" not supported by driver {self.driver}')
         wait_until("it is published again", lambda: len(self.array.calls("NodePublishVolume")) > 1)
+        again = self.array.calls("NodePublishVolume")[1]
+        self.assertEqual(json.loads(again["context"]["csi.storage.k8s.io/serviceAccount.tokens"]), tokens)
         self.delete_pod("inline")
         self.delete_pod("persistent")
         self.wait_until_released(node)
@@ -274,6 +276,7 @@ class CSIVolumes(NodeCase):
             request("9Gi")
             wait_until("the expansion has failed", lambda: "NodeResizeError" in str(self.claim_status("disk")))
             self.assertEqual(self.claim_status("disk")["allocatedResourceStatuses"], {"storage": "NodeResizeInProgress"})
+            self.wait_for_event("app", "VolumeResizeFailed")
             request("5Gi")
             wait_until("the resizer starts over", lambda: self.claim_status("disk")["allocatedResources"] == {"storage": "5Gi"})
         wait_until("the claim has grown", lambda: self.claim_status("disk")["capacity"] == {"storage": "5Gi"})
