@@ -2,6 +2,7 @@ import KubeAPI
 import Synchronization
 import Testing
 
+@testable import Containers
 @testable import KubeClient
 @testable import NodeAgent
 
@@ -39,6 +40,19 @@ import Testing
     clocks.set(by: -7_200)
     #expect(cache.timeToRenewal == .zero)
     #expect(try await token() == "4")
+  }
+
+  @Test func `serve while they are valid, if the renewal fails`() async throws {
+    let clocks: Clocks = Clocks()
+    let cache: TokenCache = TokenCache { clocks.now }
+    func refused() async throws -> String? { try await cache.token(nil, 600) { throw PreparationError("refused") } }
+    await #expect(throws: PreparationError.self) { try await refused() }
+    _ = try await cache.token(nil, 600) { ("old", .seconds(480)) }
+    clocks.pass(seconds: 599)
+    #expect(try await refused() == "old")
+    #expect(cache.timeToRenewal == .seconds(-119))
+    clocks.pass(seconds: 1)
+    await #expect(throws: PreparationError.self) { try await refused() }
   }
 
   @Test(arguments: [(-7_200, 60), (-50, 2_880), (0, 2_880), (1_000, 2_080)])

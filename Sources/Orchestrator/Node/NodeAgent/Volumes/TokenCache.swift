@@ -8,7 +8,7 @@ final class TokenCache: Sendable {
     var audience: String?
     var seconds: Int64
   }
-  private let tokens = Mutex<[Key: (token: String, renewal: ClockReading)]>([:])
+  private let tokens = Mutex<[Key: (token: String, renewal: ClockReading, expiry: ClockReading)]>([:])
   private let now: @Sendable () -> ClockReading
 
   init(now: @escaping @Sendable () -> ClockReading = ClockReading.now) { self.now = now }
@@ -24,16 +24,25 @@ final class TokenCache: Sendable {
     now.wasSet(since: renewal) ? .zero : renewal.since(now)
   }
 
+  /// If the renewal fails, the old token serves while it is valid, so that the rest of its volume is still updated.
+  ///
   /// - Parameter make: gets a new one, and says after how long it is to be renewed; nil where there is none.
   func token(
     _ audience: String?, _ seconds: Int64,
     _ make: () async throws -> (token: String, renewAfter: Duration)?
   ) async throws -> String? {
     let key = Key(audience: audience, seconds: seconds)
-    if let known = tokens.withLock({ $0[key] }), Self.time(to: known.renewal, now()) > .zero { return known.token }
-    guard let new = try await make() else { return nil }
-    let renewal = now().adding(new.renewAfter)
-    tokens.withLock { $0[key] = (new.token, renewal) }
-    return new.token
+    let known = tokens.withLock { $0[key] }
+    if let known, Self.time(to: known.renewal, now()) > .zero { return known.token }
+    do {
+      guard let new = try await make() else { return nil }
+      let renewal: ClockReading = now().adding(new.renewAfter)
+      // A token is renewed with at least a fifth of its life left.
+      tokens.withLock { $0[key] = (new.token, renewal, renewal.adding(new.renewAfter / 4)) }
+      return new.token
+    } catch {
+      guard let known, !Task.isCancelled, Self.time(to: known.expiry, now()) > .zero else { throw error }
+      return known.token
+    }
   }
 }
