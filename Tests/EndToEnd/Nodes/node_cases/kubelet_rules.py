@@ -53,6 +53,19 @@ class KubeletRules(NodeCase):
         wait_until("the folder is updated", lambda: self.exec("app", "cat /conf/outer") == "changed", 180)
         self.assertEqual(self.exec("app", "cat /conf/inner"), "inner")
 
+    @quick("embedded")
+    @only("embedded", "containerd")
+    def test_a_secrets_files_join_and_replace_those_of_a_config_map(self):
+        self.api.apply(manifest("ConfigMap", "outer", self.namespace, data={"outer": "outer", "old": "placeholder"}),
+                       manifest("Secret", "inner", self.namespace, stringData={"key": "secret"}))
+        mounts = [{"name": "inner", "mountPath": f"/conf/{name}", "subPath": "key"} for name in ("old", "new")]
+        self.create_pod("app", self.node(), container(volumeMounts=[{"name": "outer", "mountPath": "/conf"}, *mounts]),
+                        volumes=[{"name": "outer", "configMap": {"name": "outer"}}, {"name": "inner", "secret": {"secretName": "inner"}}])
+        self.wait_for_pod("app")
+        self.api.patch("ConfigMap", "outer", {"data": {"outer": "changed"}}, self.namespace)
+        wait_until("the folder is updated", lambda: self.exec("app", "cat /conf/outer") == "changed", 180)
+        self.assertEqual(self.exec("app", "cat /conf/old /conf/new"), "secretsecret")
+
     def test_thousands_of_variables_come_from_one_secret(self):
         self.api.apply(manifest("Secret", "big", self.namespace, stringData={"key": "value"}))
         env = [{"name": f"V{number}", "valueFrom": {"secretKeyRef": {"name": "big", "key": "key"}}} for number in range(5000)]

@@ -25,6 +25,7 @@ final class ScriptedAPI: PodAPI {
     var volumes: [String: Value] = [:]
     var services: [Value] = []
     var tokens = 0
+    var tokenRefusal: StatusError?
     var changed: (@Sendable () -> Void)?
     var version = 1
     /// Whether statuses get no answer.
@@ -55,7 +56,8 @@ final class ScriptedAPI: PodAPI {
   func token(
     audience: String?, seconds: Int64, for pod: PodManifest
   ) async throws -> (token: String, renewAfter: Duration)? {
-    state.withLock { state in
+    if let refusal: StatusError = state.withLock({ $0.tokenRefusal }) { throw refusal }
+    return state.withLock { state in
       state.tokens += 1
       // The first one is soon over.
       let life: Duration = state.tokens == 1 ? .seconds(1) : .seconds(3_600)

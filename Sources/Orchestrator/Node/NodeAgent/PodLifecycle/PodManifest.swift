@@ -120,6 +120,11 @@ public struct PodManifest: Sendable {
     return spec["volumes"].elements.filter { names.contains($0["name"].string) }
   }
 
+  /// The `volumeMounts` of each container but the ephemeral ones, so they never change.
+  var volumeMounts: [[Value]] {
+    ["initContainers", "containers"].flatMap { object["spec"][$0].elements }.map { $0["volumeMounts"].elements }
+  }
+
   /// A member of `spec.volumes`; null if none has the name.
   func volume(_ name: String) -> Value {
     object["spec"]["volumes"].elements.first { $0["name"].string == name } ?? .null

@@ -238,6 +238,12 @@ struct ContainerPreparation: Sendable {
       guard var source = path(of: volume, pod) else {
         throw PreparationError("volume \"\(name)\" no longer exists")
       }
+      // Not sooner, because an init container may create a file there; and each time, because it may have been removed.
+      if volume.has("hostPath"), ["", "DirectoryOrCreate"].contains(volume["hostPath"]["type"].string ?? ""),
+        try !Disk.isPresent(source)
+      {
+        try Disk.makeDirectories(source, mode: 0o755)
+      }
       let subPath =
         try mount["subPathExpr"].string.map { try Self.expandPath($0, environment) } ?? mount["subPath"].string
       var part = ""
@@ -256,12 +262,14 @@ struct ContainerPreparation: Sendable {
       result.options = options.filter { $0 != "ro" }
       return result
     }
-    try Self.makeMountPoints(of: mounts, in: published)
+    try makeMountPoints(of: mounts, in: published, pod)
     return mounts
   }
 
   /// Creates the mount points that lie inside the given volumes, since runc can't create them in a read-only mount.
-  private static func makeMountPoints(of mounts: [ContainerConfiguration.Mount], in volumes: Set<String>) throws {
+  private func makeMountPoints(of mounts: [ContainerConfiguration.Mount], in volumes: Set<String>, _ pod: PodManifest)
+    throws
+  {
     let targets: [[String]] = mounts.map { $0.target.pathSegments.filter { $0 != "." } }
     for (mount, target) in zip(mounts, targets) where !mount.target.mayClimbPath {
       let parent: Int? = mounts.indices.filter { targets[$0].count < target.count && target.starts(with: targets[$0]) }
@@ -270,7 +278,9 @@ struct ContainerPreparation: Sendable {
       let names: [String] = [mounts[parent].source] + target.dropFirst(targets[parent].count)
       let place: String = names.joined(separator: "/")
       guard try Disk.kindIfPresent(place) == nil else { continue }
-      let source: String = mount.part.isEmpty ? mount.source : "\(mount.source)/\(mount.part)"
+      // Only the sandbox has the files of a volume in memory, such as a Secret's.
+      let source: String =
+        mount.part.isEmpty ? mount.source : "\(pathInSandbox(pod.uid, mount.source) ?? mount.source)/\(mount.part)"
       let isFile: Bool = mount.image == nil && Disk.type(source).map { $0 != S_IFDIR } == true
       try Disk.makeDirectories(names.dropLast(isFile ? 1 : 0).joined(separator: "/"))
       if isFile { _ = try Descriptor(opening: place, O_WRONLY | O_CREAT | O_NOFOLLOW, mode: 0o644) }
@@ -287,7 +297,7 @@ struct ContainerPreparation: Sendable {
   /// The volumes in which containers may mount what the node is to see. Those in memory are the pod's alone.
   func sharedPaths(_ pod: PodManifest) -> [String] {
     let spec = pod.object["spec"]
-    let mounts = (spec["containers"].elements + spec["initContainers"].elements).flatMap { $0["volumeMounts"].elements }
+    let mounts: [Value] = pod.volumeMounts.flatMap(\.self)
     let names = Set(mounts.filter { $0["mountPropagation"] == "Bidirectional" }.compactMap { $0["name"].string })
     let found = Set(
       spec["volumes"].elements.filter { volume in

@@ -17,6 +17,8 @@ extension PodVolumes {
     var bytes = 0
     /// A part could not be had and was left out.
     var isIncomplete = false
+    /// The names at the top of the volume that get no link: see ``PodVolumes/coveredNames(in:_:)``.
+    var coveredNames: Set<String> = []
     /// The files and directories at the top of the volume.
     var topNames: Set<String> { Set(byPath.keys.compactMap(\.pathSegments.first)) }
 

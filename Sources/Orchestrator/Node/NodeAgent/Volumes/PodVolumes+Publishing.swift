@@ -41,11 +41,35 @@ extension PodVolumes {
     // The names come after the switch, so that no reader finds a link that leads nowhere.
     let (names, shown): (Set<String>, Set<String>) = (files.topNames, Self.publishedNames(in: volume))
     for name in shown.subtracting(names) { unlink("\(volume)/\(name)") }
-    for name in names.subtracting(shown) {
+    for name in names.subtracting(shown).subtracting(files.coveredNames) {
       guard symlink("..data/\(name)", "\(volume)/\(name)") == 0 || errno == EEXIST else {
         throw SystemError("link", name)
       }
     }
+  }
+
+  /// The names at the top of a volume that no container sees, because each has another mount there.
+  ///
+  /// They must not be links. The runtime would follow a link and mount into the current version's directory, so the
+  /// next update would remove that mount; and it can't mount a directory on a file.
+  static func coveredNames(in volume: String, _ pod: PodManifest) -> Set<String> {
+    func names(_ path: Value) -> [String] { (path.string ?? "").pathSegments.filter { $0 != "." } }
+    var covered: Set<String>?
+    var needed: Set<String> = []
+    for mounts in pod.volumeMounts {
+      let targets: [[String]] = mounts.map { names($0["mountPath"]) }
+      for (mount, target) in zip(mounts, targets) where mount["name"].string == volume {
+        // Any name may come of the expression.
+        if mount.has("subPathExpr") { return [] }
+        if let first: String = names(mount["subPath"]).first {
+          needed.insert(first)
+          continue
+        }
+        let inner: [String] = targets.filter { Array($0.dropLast()) == target }.compactMap(\.last)
+        covered = covered?.intersection(inner) ?? Set(inner)
+      }
+    }
+    return (covered ?? []).subtracting(needed)
   }
 
   /// The volume's other entries are mount points, and directories made for a `subPath`. They stay, even if they hide a
@@ -58,7 +82,9 @@ extension PodVolumes {
   private func isShown(_ files: Files, by volume: String) -> Bool {
     guard Disk.kind(volume + "/..data") != nil else { return false }
     let shown = Self.publishedNames(in: volume)
-    guard shown.isSubset(of: files.topNames), files.topNames.isSubset(of: Disk.names(in: volume)) else { return false }
+    guard shown.isSubset(of: files.topNames),
+      files.topNames.subtracting(files.coveredNames).isSubset(of: Disk.names(in: volume))
+    else { return false }
     return Self.count(volume + "/..data/") == files.byPath.count
       && files.byPath.allSatisfy { path, file in
         (try? Disk.read("\(volume)/..data/\(path)")) == file.content

@@ -56,7 +56,7 @@ struct PodVolumes: Sendable {
     let view = PodView(pod.object)
     let isLimited: Bool =
       pod.object["spec"]["resources"]["limits"].has("memory")
-      || view.containers.allSatisfy { $0["resources"]["limits"].has("memory") }
+      || ContainerConfiguration.Resources.summedLimits(of: view)["limits"].has("memory")
     let memory = isLimited ? view.limits.find("memory")?.value : nil
     return pod.object["spec"]["volumes"].elements.compactMap { volume in
       if let name = volume["name"].string, let huge = try? HugePages.volume(volume["emptyDir"], of: view) {
@@ -109,7 +109,8 @@ struct PodVolumes: Sendable {
       } catch {
         retry = Limits.retry
         // An API server that is away is no news about this volume.
-        guard error is PreparationError || error is SystemError, !Task.isCancelled else { continue }
+        let isRefusal: Bool = (error as? StatusError).map { $0.code < 500 && $0.code != 429 } ?? false
+        guard isRefusal || error is PreparationError || error is SystemError, !Task.isCancelled else { continue }
         warn(pod, "FailedMount", "MountVolume.SetUp failed for volume \"\(name)\" : \(error)")
       }
     }
@@ -160,7 +161,12 @@ struct PodVolumes: Sendable {
       try emptyDirectory(at: paths.volume(pod.uid, name), pod)
     // The runtime mounts it with each container.
     case "image": break
-    case "hostPath": try await hostPath(source)
+    case "hostPath":
+      // The sandbox shares a path with the node at its own start, so that path can't wait for a container.
+      let isShared: Bool = pod.volumeMounts.joined().contains {
+        $0["name"].string == name && $0["mountPropagation"] == "Bidirectional"
+      }
+      try await hostPath(source, createsUntyped: isShared)
     case "persistentVolumeClaim", "ephemeral":
       let claim = PodView(pod.object).claims.first { $0.volume == name }?.claim ?? ""
       let volume = try await api.volume(ofClaim: claim, for: pod)
@@ -178,7 +184,7 @@ struct PodVolumes: Sendable {
       api.announce(
         .init(isWarning: false, reason: "SuccessfulMountVolume", message: message, container: ""), about: pod)
     case "configMap", "secret", "downwardAPI", "projected":
-      var files = Files()
+      var files: Files = Files(coveredNames: Self.coveredNames(in: name, pod))
       let mode = source["defaultMode"].int.map { mode_t(truncatingIfNeeded: $0) & 0o777 } ?? 0o644
       let sources =
         kind == "projected"
@@ -242,7 +248,7 @@ struct PodVolumes: Sendable {
     }
     let path: String
     if let host = source["hostPath"]["path"].string {
-      try await hostPath(source["hostPath"])
+      try await hostPath(source["hostPath"], createsUntyped: true)
       path = paths.host(host)
     } else if let device = source["local"]["path"].string, source["volumeMode"] == "Block" {
       guard Disk.type(device) == S_IFBLK else { throw PreparationError("path \"\(device)\" is not a block device") }
@@ -314,13 +320,13 @@ struct PodVolumes: Sendable {
     return volume?["persistentVolumeClaim"]["readOnly"].bool ?? false
   }
 
-  private func hostPath(_ source: Value) async throws {
+  private func hostPath(_ source: Value, createsUntyped: Bool) async throws {
     let path = paths.host(source["path"].string ?? "")
     if let kubelet = paths.kubelet, path.hasPrefix(kubelet.path) { try await mounts?.shareRoot() }
-    try await Disk.onThread { try Self.checkHostPath(path, source) }
+    try await Disk.onThread { try Self.checkHostPath(path, source, createsUntyped) }
   }
 
-  private static func checkHostPath(_ path: String, _ source: Value) throws {
+  private static func checkHostPath(_ path: String, _ source: Value, _ createsUntyped: Bool) throws {
     guard path.isAbsolutePath, !path.mayClimbPath else {
       throw PreparationError("hostPath \"\(path)\" must be absolute and without '..'")
     }
@@ -333,7 +339,7 @@ struct PodVolumes: Sendable {
       }
     }
     switch kind {
-    case "": if !exists { try Disk.makeDirectories(path, mode: 0o755) }
+    case "": if !exists, createsUntyped { try Disk.makeDirectories(path, mode: 0o755) }
     case "DirectoryOrCreate":
       if !exists {
         try Disk.makeDirectories(path, mode: 0o755)
@@ -341,7 +347,9 @@ struct PodVolumes: Sendable {
         try check(S_IFDIR, "directory")
       }
     case "FileOrCreate":
-      if !exists { try Disk.write([], to: path, mode: 0o644) } else { try check(S_IFREG, "file") }
+      if exists { return try check(S_IFREG, "file") }
+      // A rename would replace a lock file that another pod or the host has just created.
+      _ = try Descriptor(opening: path, O_RDONLY | O_CREAT | O_NONBLOCK, mode: 0o644)
     case "Directory": try check(S_IFDIR, "directory")
     case "File": try check(S_IFREG, "file")
     case "Socket": try check(S_IFSOCK, "socket file")
