@@ -16,6 +16,9 @@ import Testing
     ("localhost/app", "localhost/app:latest"),
     ("registry:5000/a/b-c__d:V1", "registry:5000/a/b-c__d:V1"),
     ("quay.io/x/y", "quay.io/x/y:latest"),
+    ("[fd00::1]:5000/app:1", "[fd00::1]:5000/app:1"),
+    ("[::1]/app", "[::1]/app:latest"),
+    ("Depot/app", "Depot/app:latest"),
     ("index.docker.io/library/x", "docker.io/library/x:latest"),
   ])
   func normalised(text: String, expected: String) {
@@ -30,7 +33,7 @@ import Testing
 
   @Test(arguments: [
     "", "Busybox", "a//b", "a/", "/a", "a:", "a:-x", "-a", "a-", "a..b", "a___b", "a b",
-    "a@sha256:12",
+    "a@sha256:12", "team/App", "[]:1/a", "[::g]/a", "[::1/a", "[::1]:/a", "fd00::1/a",
     "a@md5:00", "host:port/a", String(repeating: "a/", count: 600) + "a",
   ])
   func malformed(text: String) { #expect(ImageName(text) == nil) }

@@ -12,6 +12,7 @@ struct NoRuntime: NodeRuntime {
   /// What a connection to any port leads to.
   var connection: @Sendable () async throws -> ByteStream = { throw Unused() }
   var execution: @Sendable () throws -> ExecEnd = { throw Unused() }
+  var inspection: @Sendable () throws -> Void = {}
   var sandboxes: [SandboxStatus] = []
   var called: @Sendable (String) -> Void = { _ in }
   let version = "none"
@@ -43,7 +44,8 @@ struct NoRuntime: NodeRuntime {
   func logPath(_: ContainerID) -> String? { nil }
   func writtenSize(_: ContainerID) -> Disk.Size? { size(30) }
   func path(_: String, in _: SandboxID) -> String? { nil }
-  func imageStatus(_: String) -> Image? {
+  func imageStatus(_: String) throws -> Image? {
+    try inspection()
     let digest = Digest(of: [])
     return Image(id: digest, manifest: digest, names: [], layers: [], size: 0, configuration: .init())
   }

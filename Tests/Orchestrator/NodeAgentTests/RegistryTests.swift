@@ -90,6 +90,21 @@ struct RegistryTests {
     #expect(RegistryCredential.read(secret).map { "\($0.user):\($0.password)" }.joined() == expected)
   }
 
+  @Test(arguments: [
+    ("registry-1.docker.io", "registry-1.docker.io/shop/web", true), ("*.docker.io", "registry-1.docker.io/a/b", true),
+    ("Depot.io", "Depot.io/web", true), ("[fd00::1]:5000", "[fd00::1]:5000/web", true),
+    ("[fd00::1]:5000", "d:5000/web", false),
+  ])
+  func `a key covers its registry in any spelling`(key: String, repository: String, isCovered: Bool) {
+    #expect(RegistryCredential.matches(RegistryCredential.place(key), repository) == isCovered)
+  }
+
+  @Test func `a registry at an IPv6 address gets its password`() throws {
+    let own: RegistryCredential = RegistryCredential(place: "[fd00::1]:5000", user: "pod", password: "p")
+    let found: [RegistryEndpoint] = try RegistrySettings().endpoints(for: "[fd00::1]:5000/web", secrets: [own])
+    #expect(found.map(\.url.origin) == ["https://[fd00::1]:5000"] && found.flatMap(\.credentials) == [own])
+  }
+
   @Test func `the kubelet directory's passwords come after the pod's`() throws {
     let folder: TestFolder = TestFolder()
     var settings: RegistrySettings = RegistrySettings()

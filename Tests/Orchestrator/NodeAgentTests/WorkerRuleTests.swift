@@ -18,9 +18,10 @@ import Testing
   private let folder = TestFolder()
 
   /// A pod with the container `c`, which holds 1Ki of memory. The runtime's calls are among the API's messages.
-  private func pod(_ container: String = "", spec: String = "", _ states: [ContainerStatus.State] = [running]) async
-    -> (PodWorker, ScriptedAPI)
-  {
+  private func pod(
+    _ container: String = "", spec: String = "", _ states: [ContainerStatus.State] = [running],
+    inspection: @escaping @Sendable () throws -> Void = {}
+  ) async -> (PodWorker, ScriptedAPI) {
     let containers = "'containers':[{\(container)'name':'c','image':'a:1'}]"
     let api = ScriptedAPI(json("{'metadata':{'name':'p','namespace':'n','uid':'u'},'spec':{\(spec)\(containers)}}"))
     let statuses: [ContainerStatus] = states.map {
@@ -28,7 +29,7 @@ import Testing
         id: Self.id, name: "c", attempt: 0, backOffStep: 0, imageReference: "a:1", imageID: "", createdAt: .now,
         state: $0, isStopping: false, resources: json("{'requests':{'memory':'1Ki'}}"))
     }
-    var runtime = NoRuntime()
+    var runtime = NoRuntime(inspection: inspection)
     runtime.sandboxes = [
       SandboxStatus(
         id: SandboxID(rawValue: "s"), podUID: "u", podName: "p", podNamespace: "n", attempt: 0, isReady: true,
@@ -68,6 +69,15 @@ import Testing
     _ = await worker.lookForMissingImages()
     await worker.finishWork()
     #expect(await worker.lifecycle.failures["c"]?.isWaiting(at: .wallClock()) == false)
+  }
+
+  @Test func `neither an unreadable image nor a malformed name counts as a failed pull`() async {
+    let (worker, _) = await pod(inspection: { throw ImageError(.corrupt, "damaged") })
+    let container: PodManifest.Container = await worker.pod.containers[0]
+    _ = await worker.image("a:1", .never, for: container)
+    #expect(await worker.lifecycle.failures["c"]?.reason == "ImageInspectError")
+    _ = await worker.image("A:1", .always, for: container)
+    #expect(await worker.lifecycle.failures["c"]?.reason == "InvalidImageName")
   }
 
   @Test func `volumes and eviction go by the allocated resources`() async {

@@ -1,14 +1,14 @@
 /// The name of an image, in the long form that registries and Kubernetes agree on.
 ///
 /// `busybox` is short for `docker.io/library/busybox:latest`. The rules, from the distribution
-/// project's reference grammar: what stands before the first slash is a registry if it holds a dot or
-/// a colon or is `localhost`; without a registry it is Docker Hub, where a name without a slash lies
+/// project's reference grammar: what stands before the first slash is a registry if it holds a dot, a colon
+/// or a capital, or is `localhost`; without a registry it is Docker Hub, where a name without a slash lies
 /// under `library/`; without tag and digest the tag is `latest`.
 ///
 /// ```swift
 /// ImageName("busybox")?.description                 // docker.io/library/busybox:latest
 /// ImageName("localhost:5000/a/b:v1")?.repository    // localhost:5000/a/b
-/// ImageName("UPPER/case")                           // nil
+/// ImageName("team/UPPER")                           // nil
 /// ```
 public struct ImageName: Hashable, Sendable, CustomStringConvertible {
   /// Registry and path: `docker.io/library/busybox`.
@@ -42,7 +42,7 @@ public struct ImageName: Hashable, Sendable, CustomStringConvertible {
     var registry = "docker.io"
     if let slash = rest.firstIndex(of: "/") {
       let first = rest[..<slash]
-      if first.contains(".") || first.contains(":") || first == "localhost" {
+      if first.contains(where: { $0 == "." || $0 == ":" || $0.isUppercase }) || first == "localhost" {
         guard Self.isRegistry(first) else { return nil }
         registry = first == "index.docker.io" ? "docker.io" : String(first)
         rest = rest[rest.index(after: slash)...]
@@ -95,10 +95,14 @@ public struct ImageName: Hashable, Sendable, CustomStringConvertible {
 
   private static func isRegistry(_ text: Substring) -> Bool {
     var host = text
-    if let colon = text.lastIndex(of: ":") {
+    if let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") {
       let port = text[text.index(after: colon)...]
       guard !port.isEmpty, port.utf8.allSatisfy({ (48...57).contains($0) }) else { return false }
       host = text[..<colon]
+    }
+    if host.hasPrefix("["), host.hasSuffix("]") {
+      let address: Substring = host.dropFirst().dropLast()
+      return address.contains(":") && address.allSatisfy { $0 == ":" || $0.isASCII && $0.isHexDigit }
     }
     return !host.isEmpty
       && host.utf8.allSatisfy {

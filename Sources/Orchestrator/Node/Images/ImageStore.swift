@@ -82,6 +82,8 @@ public struct ImageStore: Sendable {
         continue
       }
       if let known = images[image.id] {
+        // Garbage collection removes an image with all its names, and an imported one can't be pulled again.
+        image.isPulled = image.isPulled && known.isPulled
         image.names = Array(Set(known.names + image.names)).sorted()
       }
       images[image.id] = image

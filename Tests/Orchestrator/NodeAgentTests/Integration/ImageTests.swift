@@ -343,6 +343,19 @@ struct ImageStoreTests {
     }
   }
 
+  @Test func `an imported image is not collected for being pulled under another name`() throws {
+    try withStore { store, layout in
+      var archive: Archive = Archive()
+      archive.add("file")
+      archive.finish()
+      try makeLayout(layout, name: "app:1", [archive])
+      _ = try store.importLayout(layout)
+      let entry: Value = try #require(try store.descriptors().last)
+      _ = try store.publish(entry, name: #require(ImageName("r.io/app:1")))
+      #expect(try store.list().map(\.isPulled) == [false])
+    }
+  }
+
   @Test func `layers of an earlier release are used until the image is imported again`() throws {
     try withStore { store, layout in
       var (base, top) = (Archive(), Archive())

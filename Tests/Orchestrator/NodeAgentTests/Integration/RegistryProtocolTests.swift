@@ -105,6 +105,32 @@ struct RegistryProtocolTests {
     #expect(RegistryTransport.resolve(location, against: base)?.description == base.origin + path)
   }
 
+  @Test func `the next password is tried after any status`() async throws {
+    let valid: String = "Basic " + Base64.encode("ann:new".utf8)
+    let registry: MockRegistry = try await MockRegistry(MockImage()) { request in
+      guard let given: String = request.fields["Authorization"] else {
+        return HTTPResponse(status: 401, fields: ["WWW-Authenticate": "Basic realm=\"r\""])
+      }
+      return given == valid ? nil : HTTPResponse(status: 400)
+    }
+    let secrets: [RegistryCredential] = ["old", "new"].map {
+      RegistryCredential(place: registry.address, user: "ann", password: $0)
+    }
+    #expect(await node.pull("\(registry.address)/app:v1", secrets) == nil)
+  }
+
+  @Test func `an image's age counts from the end of its pull`() async throws {
+    let (image, store): (MockImage, ImageStore) = (MockImage(), node.store)
+    let manifest: String = store.blobPath(Digest(of: image.content["v1"] ?? []))
+    let registry: MockRegistry = try await MockRegistry(image) { _ in
+      _ = utimensat(AT_FDCWD, manifest, [timespec(), timespec()], 0)
+      return nil
+    }
+    let name: ImageName = try #require(ImageName("\(registry.address)/app:v1"))
+    let pulled: Image = try await ImagePuller(store: store).pull(name, credentials: [])
+    #expect(store.lastUse(of: pulled).secondsSinceEpoch > 0)
+  }
+
   @Test func `a busy registry is asked again, when it says`() async throws {
     let visits = Mutex<[String]>([])
     let registry = try await MockRegistry(MockImage()) { request in

@@ -121,8 +121,12 @@ public final class ImagePuller: Sendable {
       descriptor["annotations"][ImageStore.indexAnnotation] = Value("\(root.digest)")
     }
     return try await ImageStore.onThread { [descriptor] in
-      do { return try store.publish(descriptor, name: name) } catch let error as ImageError where error.code != .system
-      {
+      do {
+        let image: Image = try store.publish(descriptor, name: name)
+        // Its age counts from now, or a slow pull would end with an image that may be collected at once.
+        store.noteUse(of: image)
+        return image
+      } catch let error as ImageError where error.code != .system {
         // A layer's blob may have been here for long. The next attempt then fetches it again.
         store.removeDamaged(among: blobs)
         throw error

@@ -85,8 +85,9 @@ final class RegistryClient: Sendable {
   /// Tries the endpoint's credentials in turn, and keeps the one that works.
   private func tryingCredentials<Content>(_ fetch: () async throws -> Content) async throws -> Content {
     do { return try await fetch() } catch let error as ImageError {
-      // Another one may have the right that this one lacks. Of the problems the first is the best one's.
-      guard [.refused, .notFound].contains(error.code) else { throw error }
+      // Another one may have the right or the quota that this one lacks, and some registries answer an expired password
+      // with 400. The first error is reported, since it is that of the best match.
+      guard [.refused, .notFound, .unavailable].contains(error.code) else { throw error }
       let first = state.withLock { $0.credential }
       for credential in endpoint.credentials where credential != first {
         use(credential)

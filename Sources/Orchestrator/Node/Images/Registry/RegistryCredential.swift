@@ -85,9 +85,13 @@ public struct RegistryCredential: Sendable, Hashable {
       return (text[..<slash].split(separator: ".", omittingEmptySubsequences: false), text[slash...])
     }
     let (own, wanted) = (split(place), split(repository))
-    guard own.host.count == wanted.host.count,
-      zip(own.host, wanted.host).allSatisfy({ fnmatch(String($0), String($1), 0) == 0 })
-    else { return false }
+    func covers(_ host: [Substring]) -> Bool {
+      // The brackets of an IPv6 address are no pattern.
+      if place.hasPrefix("[") { return own.host == host }
+      return own.host.count == host.count && zip(own.host, host).allSatisfy { fnmatch(String($0), String($1), 0) == 0 }
+    }
+    // A place is in lower case, and has one name for all of Docker Hub's. An image's name needn't be so.
+    guard covers(wanted.host) || covers(split(RegistryEndpoint.canonical(repository)).host) else { return false }
     let isVersioned: Bool = own.path.hasPrefix("/v1/") || own.path.hasPrefix("/v2/")
     let path: String = String(wanted.path) + "/"
     return path.hasPrefix(String(own.path)) || isVersioned && path.hasPrefix(String(own.path.dropFirst(3)))

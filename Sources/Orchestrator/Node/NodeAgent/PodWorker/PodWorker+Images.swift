@@ -114,6 +114,7 @@ extension PodWorker {
       self.failed(container, reason, message, told: reason)
       lifecycle.failures[container.name]?.image = reference
     }
+    var isPulling: Bool = false
     do {
       if policy != .always, let image = try await storedImage(reference) {
         let access: String =
@@ -128,6 +129,10 @@ extension PodWorker {
         failed("ErrImageNeverPull", message, event: "ErrImageNeverPull", message)
         return nil
       }
+      guard ImageName(reference) != nil else {
+        throw ImageError(.invalidReference, "couldn't parse image name \"\(reference)\"")
+      }
+      isPulling = true
       announce("Pulling", "Pulling image \"\(reference)\"", container: container.name)
       let start = MonotonicTime.now
       let image = try await AgentMetrics.operation("pull_image") { try await pull(reference) }
@@ -144,8 +149,12 @@ extension PodWorker {
     } catch {
       // Nobody waits for it any more.
       if isLeaving || Task.isCancelled { return nil }
-      failed(
-        "ErrImagePull", "\(error)", event: "Failed", "Failed to pull image \"\(reference)\": \(error)")
+      if isPulling {
+        failed("ErrImagePull", "\(error)", event: "Failed", "Failed to pull image \"\(reference)\": \(error)")
+      } else {
+        let message: String = "Failed to inspect image \"\(reference)\": \(error)"
+        failed("ImageInspectError", message, event: "InspectFailed", message)
+      }
     }
     return nil
   }
