@@ -4,6 +4,7 @@ import KubeAPI
 import Linux
 import NIOCore
 import NIOPosix
+import Synchronization
 import Testing
 
 @testable import Containers
@@ -134,6 +135,41 @@ import Testing
     await serving.value
   }
 
+  @Test(.timeLimit(.minutes(1)))
+  func `a connection that waits for its server holds up no other, and loses nothing`() async throws {
+    let (client, server): (ByteStream, ByteStream) = try await Self.pair()
+    let (early, earlyPod): (ByteStream, ByteStream) = try await Self.pair()
+    let (late, latePod): (ByteStream, ByteStream) = try await Self.pair()
+    let (backlog, accept): (AsyncStream<Void>, AsyncStream<Void>.Continuation) = AsyncStream.makeStream()
+    let isFirst: Atomic<Bool> = Atomic(true)
+    let runtime: NoRuntime = NoRuntime(connection: {
+      if isFirst.exchange(false, ordering: .relaxed) { return early }
+      for await _ in backlog {}
+      return late
+    })
+    let serving: Task<Void, Never> = Task { await PortForwarder(runtime: runtime, sandbox: sandbox).run(server) }
+    let spdy: SPDYConnection = SPDYConnection(client)
+    try await spdy.open(1, [SPDYHeader(name: "port", value: "80")])
+    try await spdy.send([1], on: 1)
+    #expect(try await earlyPod.read() == [1])
+    try await spdy.open(3, [SPDYHeader(name: "port", value: "80")])
+    try await spdy.send(SPDYWriter.data(3, [7]) + SPDYWriter.data(3, [8], isLast: true) + SPDYWriter.data(1, [2]))
+    #expect(try await earlyPod.read() == [2])
+    accept.finish()
+    var received: [UInt8] = []
+    while let piece: [UInt8] = try await latePod.read() { received += piece }
+    #expect(received == [7, 8])
+
+    // More than the queue holds.
+    let large: [UInt8] = [UInt8](repeating: 9, count: PortForwarder.Limits.queuedBytes + (1 << 20))
+    async let sent: Void = spdy.send(large, on: 1)
+    var count: Int = 0
+    while count < large.count { count += try #require(await earlyPod.read()).count }
+    try await sent
+    client.close()
+    await serving.value
+  }
+
   @Test func `connections that have ended make room for others`() async throws {
     let (client, server) = try await Self.pair()
     let runtime = NoRuntime(connection: {
@@ -249,6 +285,13 @@ import Testing
     #expect(status(["Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": "other"]) == 403)
     #expect(
       status(["Upgrade": "SPDY/3.1", "X-Stream-Protocol-Version": "v4.channel.k8s.io"]) == nil)
+  }
+
+  @Test func `a terminal's size is read as Go reads it`() {
+    func size(_ text: String) -> CommandInput? { CommandInput(resize: Array(text.utf8)) }
+    #expect(size(#"{"height":24,"width":80}"#) == .resize(columns: 80, rows: 24))
+    #expect(size(#"{"Width":1,"Height":2} {"Width":80,"Height":24}"# + "\n") == .resize(columns: 80, rows: 24))
+    #expect(size(#"{"Width":0,"Height":0}"#) == nil)
   }
 
   @Test func `ends are told as clients read them`() {

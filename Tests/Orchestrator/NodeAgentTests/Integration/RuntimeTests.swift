@@ -690,6 +690,22 @@ extension RuntimeTests {
     try await fixture.end()
   }
 
+  @Test func `the end of a client's input means nothing to a container without input`() async throws {
+    let fixture: RuntimeFixture = try RuntimeFixture()
+    let pod: SandboxID = try await fixture.runtime.runPodSandbox(sandbox("deaf"))
+    let script: String = "trap 'echo bye; exit' TERM; echo ready; while :; do sleep 0.05; done"
+    let id: ContainerID = try await fixture.runtime.createContainer(in: pod, fixture.container("c", script))
+    try await fixture.runtime.startContainer(id)
+    _ = try await fixture.waitForLog("c", containing: "ready")
+    let client: AttachSession = try await fixture.runtime.attach(id, input: true)
+    let seen: (ExecEnd, String) = try await output(of: client) { [runtime = fixture.runtime] in
+      client.endInput()
+      try await runtime.stopContainer(id, timeout: .seconds(30))
+    }
+    #expect(seen.1.hasSuffix("bye\n"))
+    try await fixture.end()
+  }
+
   @Test func `an image may have as many layers as Docker's, and one of them twice`() async throws {
     let fixture = try RuntimeFixture()
     let runtime = fixture.runtime

@@ -44,10 +44,11 @@ extension Shim {
   static let inputBytes = 256 << 10
 
   mutating func attach(_ id: ContainerID, _ descriptor: Int32, input: Bool) throws {
-    guard containers[id] != nil else {
+    guard let container: RunningContainer = containers[id] else {
       throw RuntimeError(.notFound, "container \(id) is not running")
     }
-    connections[descriptor]?.attachment = Attachment(container: id, hasInput: input)
+    // If the container has no input, the end of the client's must not end the session.
+    connections[descriptor]?.attachment = Attachment(container: id, hasInput: input && container.record.hasInput)
   }
 
   /// Whether a connection may be read now: not while its container is behind with its input.

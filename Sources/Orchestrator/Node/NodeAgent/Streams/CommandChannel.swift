@@ -18,12 +18,18 @@ enum CommandInput: Sendable, Equatable {
   case ended
   case resize(columns: UInt16, rows: UInt16)
 
-  /// Reads `{"Width":80,"Height":24}`; nil for anything else.
-  init?(resize bytes: some Sequence<UInt8>) {
-    guard let value = try? Value(json: Array(bytes)), let width = value["Width"].int,
-      let height = value["Height"].int, let columns = UInt16(exactly: width),
-      let rows = UInt16(exactly: height)
+  /// Reads `{"Width":80,"Height":24}`, or the last of several; nil for anything else, and for a size of 0.
+  ///
+  /// Go's decoder ignores the case of the names, and Kubernetes' JavaScript client sends them in lower case.
+  init?(resize bytes: [UInt8]) {
+    guard let start: Int = bytes.lastIndex(of: UInt8(ascii: "{")),
+      let size: Value = try? Value(json: Array(bytes[start...]))
     else { return nil }
+    func number(_ name: String) -> UInt16 {
+      size.members.filter { $0.key.lowercased() == name }.last?.value.int.flatMap { UInt16(exactly: $0) } ?? 0
+    }
+    let (columns, rows): (UInt16, UInt16) = (number("width"), number("height"))
+    guard columns > 0, rows > 0 else { return nil }
     self = .resize(columns: columns, rows: rows)
   }
 }

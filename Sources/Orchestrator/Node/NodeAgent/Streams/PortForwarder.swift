@@ -18,6 +18,9 @@ struct PortForwarder: Sendable {
     /// Pairs of streams at once on one connection.
     static let pairs = 1_024
     static let pieceBytes = 32 << 10
+    /// Input that may wait for the connections of one client. With more, the client isn't read. A frame counts as a
+    /// kilobyte at least.
+    static let queuedBytes: Int = 4 << 20
     /// How long a pod may go on sending after the client has ended its direction. kubectl reports a closed connection
     /// and a half-closed one alike.
     static let halfClose: Duration = .seconds(5)
@@ -27,11 +30,45 @@ struct PortForwarder: Sendable {
   let sandbox: SandboxStatus
   var halfClose: Duration = Limits.halfClose
 
+  /// One forwarded connection. Connecting and writing happen beside the loop that reads the client: a server with a
+  /// short backlog may accept the next connection only after it has read the request of the one before.
   private struct Target {
-    /// Closing it ends both of the client's streams, for which kubectl waits.
-    var connection: ByteStream
+    /// Nil after a failure. Closing it ends both of the client's streams, for which kubectl waits.
+    let connection: Task<ByteStream?, Never>
+    let progress: Progress
+    /// The last write; each waits for the one before.
+    var delivery: Task<Void, Never>?
     /// The client has ended its direction.
     var hasClientEnded = false
+
+    /// Clients say nothing more of a connection that has failed, or that both sides have ended.
+    var isOver: Bool {
+      progress.hasFailed.load(ordering: .relaxed) || hasClientEnded && progress.hasPodEnded.load(ordering: .relaxed)
+    }
+
+    mutating func enqueue(_ step: @escaping @Sendable (ByteStream?) async -> Void) {
+      delivery = Task { [delivery, connection] in
+        await delivery?.value
+        await step(connection.value)
+      }
+    }
+
+    /// Closes the connection once the pod has taken its input, or has failed to within the timeout.
+    func close(within timeout: Duration) {
+      let limit: Task<Void, Never> = Task { [connection] in
+        try? await Task.pause(for: timeout)
+        await connection.value?.close()
+      }
+      Task { [delivery] in
+        await delivery?.value
+        limit.cancel()
+      }
+    }
+  }
+
+  private final class Progress: Sendable {
+    let hasFailed: Atomic<Bool> = Atomic(false)
+    let hasPodEnded: Atomic<Bool> = Atomic(false)
   }
 
   /// Serves until the client goes.
@@ -40,6 +77,9 @@ struct PortForwarder: Sendable {
     /// Error streams that wait for their data stream, by request.
     var waiting: [String: UInt32] = [:]
     var targets: [UInt32: Target] = [:]
+    // Only what has been counted as queued is reported here, which bounds the buffer.
+    let (written, report): (AsyncStream<Int>, AsyncStream<Int>.Continuation) = AsyncStream.makeStream()
+    var (reports, queued): (AsyncStream<Int>.Iterator, Int) = (written.makeAsyncIterator(), 0)
     do {
       loop: while let event = try await spdy.next() {
         switch event {
@@ -47,8 +87,7 @@ struct PortForwarder: Sendable {
           func header(_ name: String) -> String {
             headers.first { $0.name.lowercased() == name }?.value ?? ""
           }
-          // Of streams that both sides have ended clients say nothing more.
-          targets = targets.filter { !$0.value.hasClientEnded || !$0.value.connection.hasEnded }
+          targets = targets.filter { !$0.value.isOver }
           guard waiting.count + targets.count < Limits.pairs else {
             try await spdy.send(SPDYWriter.reset(id))
             continue
@@ -60,19 +99,29 @@ struct PortForwarder: Sendable {
             continue
           }
           let errors = waiting.removeValue(forKey: request)
-          targets[id] = await open(id, errors: errors, port: header("port"), spdy)
+          let (port, progress): (String, Progress) = (header("port"), Progress())
+          let connection: Task<ByteStream?, Never> = Task { await open(id, errors: errors, port: port, progress, spdy) }
+          targets.updateValue(Target(connection: connection, progress: progress), forKey: id)?.close(within: halfClose)
         case .data(let id, let bytes, let isLast):
-          guard let target = targets[id] else { continue }
-          if !bytes.isEmpty { try? await target.connection.write(bytes) }
-          if isLast, !target.hasClientEnded {
-            target.connection.finishWriting()
-            targets[id]?.hasClientEnded = true
-            Task { [connection = target.connection, halfClose] in
+          guard targets[id]?.hasClientEnded == false else { continue }
+          let weight: Int = max(bytes.count, 1 << 10)
+          targets[id]?.hasClientEnded = isLast
+          targets[id]?.enqueue { [halfClose] connection in
+            if !bytes.isEmpty { try? await connection?.write(bytes) }
+            report.yield(weight)
+            guard isLast else { return }
+            connection?.finishWriting()
+            Task {
               try? await Task.pause(for: halfClose)
-              connection.close()
+              connection?.close()
             }
           }
-        case .reset(let id): targets.removeValue(forKey: id)?.connection.close()
+          queued += weight
+          while queued > Limits.queuedBytes {
+            guard let delivered: Int = await reports.next() else { break loop }
+            queued -= delivered
+          }
+        case .reset(let id): targets.removeValue(forKey: id)?.close(within: halfClose)
         case .goAway: break loop
         case .accepted, .ping: break
         }
@@ -80,7 +129,7 @@ struct PortForwarder: Sendable {
     } catch {
       // The connection is broken, or speaks something else: its targets close below.
     }
-    for target in targets.values { target.connection.close() }
+    for target in targets.values { target.close(within: halfClose) }
     spdy.close()
   }
 
@@ -105,9 +154,11 @@ struct PortForwarder: Sendable {
   }
 
   private func open(
-    _ id: UInt32, errors: UInt32?, port: String, _ spdy: SPDYConnection
-  ) async -> Target? {
+    _ id: UInt32, errors: UInt32?, port: String, _ progress: Progress, _ spdy: SPDYConnection
+  ) async -> ByteStream? {
     func end(_ message: String) async {
+      progress.hasFailed.store(!message.isEmpty, ordering: .relaxed)
+      progress.hasPodEnded.store(true, ordering: .relaxed)
       if let errors {
         try? await spdy.send(SPDYWriter.data(errors, Array(message.utf8), isLast: true))
       }
@@ -137,6 +188,6 @@ struct PortForwarder: Sendable {
       }
       await end("")
     }
-    return Target(connection: connection)
+    return connection
   }
 }
