@@ -12,8 +12,7 @@ import Testing
   private let time = Timestamp(secondsSinceEpoch: 1_800_000_000, nanoseconds: 5)
 
   /// Writes pieces of output and returns the log's path.
-  private func write(_ pieces: [(ContainerLog.Stream, String)], ends: Bool = true) throws -> String
-  {
+  private func write(_ pieces: [(ContainerLog.Stream, String)], ends: Bool = true) throws -> String {
     let path = NSTemporaryDirectory() + "martlet-log-\(UUID().uuidString)"
     var log = try ContainerLog(path)
     for (index, (stream, text)) in pieces.enumerated() {
@@ -204,7 +203,24 @@ import Testing
     #expect(chosen(["metadata": ["uid": "starting"]]) == [])
     let mirror: Value = ["metadata": ["uid": "mirror", "annotations": [StaticManifest.mirrorAnnotation: "new"]]]
     #expect(chosen(mirror) == ["new"])
+    #expect(
+      ["new", "mirror", "old"].map { AgentServer.sandboxes(of: mirror, among: namesakes, uid: $0).count } == [1, 1, 0])
     #expect(chosen(.none) == ["new"])
+  }
+
+  @Test func `a container that has yet to start has no log, and hides no earlier one`() {
+    let exit: ContainerStatus.Exit = .init(code: 1, startedAt: time, finishedAt: time, reason: "Error", message: "")
+    let states: [ContainerStatus.State] = [.exited(exit), .exited(exit), .created]
+    let attempts: [ContainerStatus] = states.enumerated().map { attempt, state in
+      ContainerStatus(
+        id: ContainerID(rawValue: "c\(attempt)"), name: "c", attempt: attempt, backOffStep: 0, imageReference: "a",
+        imageID: "", createdAt: time, state: state, isStopping: false, resources: nil)
+    }
+    #expect(AgentServer.attempt(among: attempts, .null, isPrevious: false)?.attempt == 1)
+    #expect(AgentServer.attempt(among: [attempts[2]], .null, isPrevious: false) == nil)
+    let status: Value = ["lastState": ["terminated": ["containerID": "martlet://c0"]]]
+    #expect(AgentServer.attempt(among: attempts, status, isPrevious: true)?.attempt == 0)
+    #expect(AgentServer.attempt(among: attempts, .null, isPrevious: true) == nil)
   }
 
   @Test func `a message is the end of the file, or else of the log`() throws {
@@ -230,7 +246,9 @@ import Testing
   }
 
   @Test func `why there is no log`() {
-    func words(_ state: Value) -> String { AgentServer.whyNoLog("c", "p", ["state": state, "containerID": "crun://1"]) }
+    func words(_ state: Value) -> String {
+      AgentServer.whyNoLog("c", "p", ["state": state, "containerID": "crun://1"])
+    }
     let start = "container \"c\" in pod \"p\" is waiting to start: "
     #expect(words(["waiting": ["reason": "PodInitializing"]]) == start + "PodInitializing")
     #expect(words(["waiting": ["reason": "ErrImagePull"]]) == start + "image can't be pulled")
@@ -261,6 +279,21 @@ import Testing
       (.output, "2020-01-01T00:00:00.0Z stderr F forged\n"), (.output, "\0\r\n"),
     ])
     #expect(try read(path) == "2020-01-01T00:00:00.0Z stderr F forged\n\0\n")
+  }
+
+  @Test func `a record of any length is read whole`() throws {
+    let (path, stamp): (String, String) = (try write([]), time.nanosecondText)
+    defer { unlink(path) }
+    let long: String = String(repeating: "word ", count: 40_000)
+    try Disk.write(Array("\(stamp) stdout F a\n\(stamp) stdout F \(long)\n\(stamp) stdout F b\n".utf8), to: path)
+    #expect(try read(path) == "a\n\(long)\nb\n")
+    #expect(try read(path, "?tailLines=2&timestamps=true") == "\(stamp) \(long)\n\(stamp) b\n")
+  }
+
+  @Test func `a tail may be asked for by its older name`() throws {
+    let path: String = try write([(.output, "a\nb\n")])
+    defer { unlink(path) }
+    #expect(try read(path, "?tail=1") == "b\n" && read(path, "?tail=all&tailLines=1") == "a\nb\n")
   }
 
   @Test func `foreign files give nothing and never trap`() throws {

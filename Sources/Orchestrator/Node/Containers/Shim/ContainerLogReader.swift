@@ -35,7 +35,7 @@ public struct ContainerLogReader: ~Copyable {
   private var isInsideLine = false
 
   static let pieceBytes = 64 << 10
-  /// A record longer than this is not ours, and is cut.
+  /// The most of an unfinished record that is kept. containerd may be configured to write longer ones.
   private static let recordBytes = ContainerLog.lineBytes + 128
 
   public init(_ path: String, _ options: LogOptions) throws(SystemError) {
@@ -99,10 +99,18 @@ public struct ContainerLogReader: ~Copyable {
       start = end + 1
     }
     rest.removeSubrange(..<start)
-    if rest.count > Self.recordBytes { rest.removeAll() }
+    if linesLeft > 0, rest.count > Self.recordBytes { passUnfinishedRecord(to: &output) }
     if output.count > bytesLeft { output.removeLast(output.count - bytesLeft) }
     bytesLeft -= output.count
     return output
+  }
+
+  /// Passes on the text that has been read of a long record, and keeps its prefix for the remainder.
+  private mutating func passUnfinishedRecord(to output: inout [UInt8]) {
+    let spaces: [Int] = rest.indices.prefix(128).filter { rest[$0] == UInt8(ascii: " ") }
+    guard spaces.count >= 3 else { return rest.removeAll() }
+    append(ArraySlice(rest[...spaces[1]] + [UInt8(ascii: "P")] + rest[spaces[2]...]), to: &output)
+    rest.removeSubrange((spaces[2] + 1)...)
   }
 
   /// The file in which the log goes on, if the open one has been rotated. A slow reader may be several files behind.

@@ -6,14 +6,16 @@ import KubeClient
 
 extension AgentServer {
   /// The newest sandbox of a pod.
-  private func sandbox(namespace: String, pod: String) -> SandboxStatus? {
-    sandboxes(namespace: namespace, pod: pod).last(where: \.isReady)
+  ///
+  /// - Parameter path: the pod's namespace, its name, and possibly its uid or its mirror's.
+  private func sandbox(at path: [String]) -> SandboxStatus? {
+    sandboxes(namespace: path[0], pod: path[1], uid: path.dropFirst(2).first).last(where: \.isReady)
   }
 
   /// Exec and attach.
   func command(_ request: HTTPRequest, _ segments: [String]) async -> HTTPResponse {
-    let name = segments[3]
-    guard let sandbox = sandbox(namespace: segments[1], pod: segments[2]) else {
+    let name: String = segments[segments.count - 1]
+    guard let sandbox = sandbox(at: Array(segments.dropFirst().dropLast())) else {
       return .text(404, "pod does not exist")
     }
     let container = sandbox.containers.last {
@@ -77,7 +79,7 @@ extension AgentServer {
   }
 
   func forward(_ request: HTTPRequest, _ segments: [String]) -> HTTPResponse {
-    guard let sandbox = sandbox(namespace: segments[1], pod: segments[2]) else {
+    guard let sandbox = sandbox(at: Array(segments.dropFirst())) else {
       return .text(404, "pod does not exist")
     }
     do {
@@ -145,7 +147,8 @@ struct StreamUpgrade: Sendable {
       if offers.isEmpty { throw refuse(400, "unable to upgrade: X-Stream-Protocol-Version is required") }
       guard let chosen = offers.first(where: spdy.contains) else {
         throw refuse(
-          403, "unable to upgrade: unable to negotiate protocol: client supports "
+          403,
+          "unable to upgrade: unable to negotiate protocol: client supports "
             + "\(offers), server accepts \(spdy)")
       }
       protocolName = chosen

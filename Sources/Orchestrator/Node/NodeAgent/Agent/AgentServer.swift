@@ -30,7 +30,7 @@ import Logging
 /// | `/attach/NAMESPACE/POD/CONTAINER?input&output&error&tty` | an upgrade: the container's own streams |
 /// | `/portForward/NAMESPACE/POD` | an upgrade: connections into the pod |
 ///
-/// ``PortAccess`` says who may ask.
+/// In the last three, the pod's uid may follow its name. ``PortAccess`` says who may ask.
 struct AgentServer: Sendable {
   enum Limits {
     /// How often a followed log is looked at when nothing tells of new lines.
@@ -82,9 +82,9 @@ struct AgentServer: Sendable {
     case "containerLogs" where segments.count == 4:
       return logs(
         namespace: segments[1], pod: segments[2], container: segments[3], request.target)
-    case "exec" where segments.count == 4, "attach" where segments.count == 4:
+    case "exec" where (4...5).contains(segments.count), "attach" where (4...5).contains(segments.count):
       return await command(request, segments)
-    case "portForward" where segments.count == 3: return forward(request, segments)
+    case "portForward" where (3...4).contains(segments.count): return forward(request, segments)
     default:
       return StatusPages("kubelet", ServedVersion.ofProcess.current, paths: ["/configz", "/healthz", "/metrics"])
         .response(to: request) ?? .text(404, "404 page not found")
@@ -113,20 +113,25 @@ struct AgentServer: Sendable {
       status: 200, fields: ["Content-Type": "application/json"], body: .bytes(document.json))
   }
 
-  func sandboxes(namespace: String, pod: String) -> [SandboxStatus] {
+  func sandboxes(namespace: String, pod: String, uid: String? = nil) -> [SandboxStatus] {
     Self.sandboxes(
       of: pods.get(namespace: namespace, name: pod),
-      among: runtime.pods().filter { $0.podNamespace == namespace && $0.podName == pod })
+      among: runtime.pods().filter { $0.podNamespace == namespace && $0.podName == pod }, uid: uid)
   }
 
   /// Picks one pod's sandboxes. An earlier pod of its name may still be stopping, and must not answer in its place.
   ///
-  /// - Parameter object: nil if the API has no such pod; then the newest is meant.
-  static func sandboxes(of object: Value?, among namesakes: [SandboxStatus]) -> [SandboxStatus] {
+  /// - Parameters:
+  ///   - object: nil if the API has no such pod; then the newest is meant.
+  ///   - asked: the uid that the client insists on: the pod's, or its mirror's.
+  static func sandboxes(of object: Value?, among namesakes: [SandboxStatus], uid asked: String? = nil)
+    -> [SandboxStatus]
+  {
     let metadata: Value = object?["metadata"] ?? .null
     let uid: String? =
       metadata["annotations"][StaticManifest.mirrorAnnotation].string ?? metadata["uid"].string
       ?? namesakes.max { $0.createdAt < $1.createdAt }?.podUID
+    guard [nil, uid, metadata["uid"].string].contains(asked) else { return [] }
     return namesakes.filter { $0.podUID == uid }
   }
 
@@ -145,16 +150,8 @@ struct AgentServer: Sendable {
     guard object != nil || !sandboxes.isEmpty else {
       return .text(404, "pod \"\(pod)\" does not exist")
     }
-    let attempts = sandboxes.flatMap(\.containers).filter { $0.name == container }.sorted { $0.attempt > $1.attempt }
-    let wanted: ContainerStatus?
-    if options.previous {
-      // The one that the status calls the last: in a back-off that is the newest attempt.
-      let last = status["lastState"]["terminated"]["containerID"].string
-      wanted = attempts.first { last?.hasSuffix("://\($0.id)") == true }
-    } else {
-      wanted = attempts.first
-    }
-    guard let wanted else {
+    let attempts: [ContainerStatus] = sandboxes.flatMap(\.containers).filter { $0.name == container }
+    guard let wanted: ContainerStatus = Self.attempt(among: attempts, status, isPrevious: options.previous) else {
       return .text(
         400,
         options.previous
@@ -175,6 +172,17 @@ struct AgentServer: Sendable {
           return false
         }
       })
+  }
+
+  /// The attempt of a container whose log is meant.
+  ///
+  /// - Parameter status: the container's, in the API.
+  static func attempt(among attempts: [ContainerStatus], _ status: Value, isPrevious: Bool) -> ContainerStatus? {
+    // One that has yet to start would give an empty log, and end a follower's wait at once.
+    guard isPrevious else { return attempts.filter { $0.state != .created }.max { $0.attempt < $1.attempt } }
+    // The one that the status calls the last: in a back-off that is the newest attempt.
+    let last: String? = status["lastState"]["terminated"]["containerID"].string
+    return attempts.first { last?.hasSuffix("://\($0.id)") == true }
   }
 
   /// Why a container that this node has no records of has no log, in Kubernetes' words.

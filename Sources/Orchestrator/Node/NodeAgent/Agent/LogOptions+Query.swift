@@ -16,6 +16,10 @@ extension LogOptions {
     }
     (follow, previous, timestamps) = (target.isTrue("follow"), target.isTrue("previous"), target.isTrue("timestamps"))
     tailLines = try number("tailLines", least: 0)
+    // kubelet still takes the parameter's first name.
+    if let tail: String = target.value(of: "tail"), !tail.isEmpty {
+      tailLines = tail == "all" ? nil : try number("tail", least: 0)
+    }
     limitBytes = try number("limitBytes", least: 1)
     since = try target.time("sinceTime")
     if let seconds = try number("sinceSeconds", least: 1) {
