@@ -81,6 +81,23 @@ import Testing
     #expect(patch == #"{"metadata":{"labels":{"kubernetes.io/os":"linux"}}}"#)
   }
 
+  @Test func `huge pages that the machine no longer has are withdrawn`() {
+    let pools: Value = ["hugepages-1Gi": "2Gi", "hugepages-2Mi": "4Mi"]
+    let status: Value = node.status(facts, previous: ["capacity": pools, "allocatable": pools], now: .now)
+    for key in ["capacity", "allocatable"] {
+      #expect(status[key].jsonString.contains(#""hugepages-1Gi":null"#) && status[key]["hugepages-2Mi"] == "0")
+    }
+  }
+
+  @Test func `an overwritten address needs a report, and a heartbeat or a volume needs none`() {
+    let first: Value = node.status(facts, previous: .null, now: Timestamp(secondsSinceEpoch: 0))
+    var later: Value = node.status(facts, previous: first, now: Timestamp(secondsSinceEpoch: 10))
+    later["volumesInUse"] = ["a"]
+    #expect(NodeObject.comparable(later) == NodeObject.comparable(first))
+    later["addresses"] = [["type": "InternalIP", "address": "10.0.0.9"]]
+    #expect(NodeObject.comparable(later) != NodeObject.comparable(first))
+  }
+
   @Test func `what others say that it has can be had`() {
     let known: Value = ["capacity": ["cpu": "64", "example.com/dongle": "4"]]
     let status = node.status(facts, previous: known, now: Timestamp(secondsSinceEpoch: 1_000))

@@ -6,6 +6,7 @@ import KubeClient
 import Logging
 import Netfilter
 import Primitives
+import Synchronization
 import TestKit
 import Testing
 
@@ -119,23 +120,66 @@ struct StaticPodTests {
     withExtendedLifetime(folder) {}
   }
 
-  @Test func `a cancelled wait for an unreadable directory gives no list of pods`() async throws {
-    let (folder, log): (TestFolder, Logger) = (TestFolder(), Logger(label: "test"))
-    try #require(symlink("loop", folder.path + "/loop") == 0)
-    // No request is sent.
+  @Test func `links are followed, and only regular files are read`() throws {
+    let folder: TestFolder = TestFolder()
+    let real: String = folder.path + "/real"
+    try #require(mkdir(real, 0o700) == 0 && symlink("real", folder.path + "/link") == 0)
+    try text.write(toFile: folder.path + "/web", atomically: true, encoding: .utf8)
+    try #require(symlink("../web", real + "/a") == 0 && symlink("..", real + "/b") == 0)
+    try #require(mkfifo(real + "/c", 0o600) == 0)
+    var reading: StaticManifest.Reading = StaticManifest.Reading()
+    // A child that another test has forked holds the descriptor until its exec.
+    _ = waitUntil(seconds: 30) {
+      reading = StaticManifest.read(folder.path + "/link", nodeName: "n", seenAt: now)
+      return !reading.isUnfinished
+    }
+    #expect(reading.pods.map(\.key) == ["default/web-n"] && reading.problems.isEmpty)
+    withExtendedLifetime(folder) {}
+  }
+
+  private static func mirrors(server: String, _ folder: TestFolder) throws -> MirrorPods {
+    let log: Logger = Logger(label: "test")
     let text: String = """
       current-context: x
       contexts: [{name: x, context: {cluster: c, user: u}}]
-      clusters: [{name: c, cluster: {server: "https://127.0.0.1:1"}}]
+      clusters: [{name: c, cluster: {server: "\(server)", insecure-skip-tls-verify: true}}]
       users: [{name: u, user: {}}]
       """
     let client: APIClient = try APIClient(Kubeconfig(text: text, directory: ""), userAgent: "test")
     let api: KubePodAPI = KubePodAPI(
       client: client, recorder: EventRecorder(client: client, component: "kubelet", host: "n", log: log),
       services: Informer(.services, client: client, log: log), references: ReferencedObjects(client: client, log: log))
+    return MirrorPods(client: client, base: api, nodeName: "n", paths: PodPaths(root: folder.path))
+  }
+
+  @Test func `a mirror's removal is repeated until it succeeds, and a Node that is going gets no mirror`() async throws
+  {
+    let folder: TestFolder = TestFolder()
+    let isUp: Mutex<Bool> = Mutex(false)
+    let leaving: Value = ["metadata": ["name": "n", "deletionTimestamp": "2027-01-01T00:00:00Z"]]
+    let server: MockRegistry = try await MockRegistry(MockImage(), tls: .untrusted()) { _ in
+      guard isUp.withLock({ $0 }) else { return HTTPResponse(status: 500) }
+      return HTTPResponse(status: 200, fields: ["Content-Type": "application/json"], body: .bytes(leaving.json))
+    }
+    let mirrors: MirrorPods = try Self.mirrors(server: "https://\(server.address)", folder)
+    await #expect(throws: (any Error).self) {
+      try await mirrors.remove(["metadata": ["namespace": "default", "name": "web-n", "uid": "u"]])
+    }
+    isUp.withLock { $0 = true }
+    let before: Int = server.requests.count
+    for _ in 0..<2 { await mirrors.retryRemovals() }
+    let pod: PodManifest = PodManifest(try manifest(text).object)
+    await #expect(throws: MirrorPods.Absent.self) { try await mirrors.publish([:], of: pod) }
+    #expect(server.requests[before...].map(\.method).filter { $0 != "GET" } == ["DELETE"])
+  }
+
+  @Test func `a cancelled wait for an unreadable directory gives no list of pods`() async throws {
+    let (folder, log): (TestFolder, Logger) = (TestFolder(), Logger(label: "test"))
+    try #require(symlink("loop", folder.path + "/loop") == 0)
+    // No request is sent.
     let pods: StaticPods = StaticPods(
       path: folder.path + "/loop/pods", nodeName: "n", interval: .seconds(60),
-      mirrors: MirrorPods(client: client, base: api, nodeName: "n", paths: PodPaths(root: folder.path)), logger: log,
+      mirrors: try Self.mirrors(server: "https://127.0.0.1:1", folder), logger: log,
       start: { _, _ in preconditionFailure("no pod is to start") })
     let waiting: Task<Set<String>?, Never> = Task { try? await pods.uids() }
     waiting.cancel()
@@ -387,6 +431,17 @@ struct ResourceMetricsTests {
     #expect(container["cpu"]["window"] == "10.050s")
     #expect(container["memory"]["workingSetBytes"] == 2_048)
     #expect(document["pods"][0]["podRef"] == ["name": "p", "namespace": "ns", "uid": "u"])
+  }
+
+  @Test func `available memory is measured against the limit that holds`() {
+    let limited: Value = ["name": "a", "resources": ["limits": ["memory": "100"]]]
+    var spec: Value = ["containers": [limited, limited], "initContainers": [["name": "b"]]]
+    #expect(StatsDetail.memoryLimit(ofPod: spec) == 200 && StatsDetail.memoryLimit(ofContainer: "b", in: spec) == nil)
+    spec["initContainers"] = [["name": "b", "restartPolicy": "Always"]]
+    #expect(StatsDetail.memoryLimit(ofPod: spec) == nil)
+    spec["resources"] = ["limits": ["memory": "500"]]
+    #expect(StatsDetail.memoryLimit(ofPod: spec) == 500)
+    #expect(["a", "b"].map { StatsDetail.memoryLimit(ofContainer: $0, in: spec) } == [100, 500])
   }
 
   @Test("interfaces are read as the kernel tells them")

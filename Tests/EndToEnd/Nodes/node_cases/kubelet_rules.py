@@ -126,7 +126,7 @@ class KubeletRules(NodeCase):
         changed["status"]["nodeInfo"]["bootID"] = "earlier"
         del changed["metadata"]["resourceVersion"]
         self.api.text(f"/api/v1/nodes/{node.name}/status", "PUT", changed)
-        node.restart_agent()
+        wait_until("the boot ID is back", lambda: node.get()["status"]["nodeInfo"]["bootID"] != "earlier", 60)
         wait_until("the reboot is reported", lambda: f"Node {node.name} has been rebooted" in self.api.text("/api/v1/events"), 60)
 
     def test_volumes_in_memory_have_statistics(self):

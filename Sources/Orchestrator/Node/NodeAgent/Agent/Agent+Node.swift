@@ -22,7 +22,8 @@ extension Agent {
     var hasWarned = false
     var isKnownToBeDeleted = false
     var lastReport: MonotonicTime?
-    var lastStatus: Value = .null
+    // What the agent wrote last, and what the API made of it. Quantities, for one, come back in another spelling.
+    var (lastStatus, lastStored): (Value, Value) = (.null, .null)
     var wasUnschedulable = false
     func tell(of node: Value, _ state: String) {
       events.record(node, .normal, reason: state, message: "Node \(settings.nodeName) status is now: \(state)")
@@ -75,10 +76,11 @@ extension Agent {
         // Those of an earlier runtime go.
         if known["status"].has("runtimeHandlers") { status.set("runtimeHandlers", to: .null) }
         for member in runtime.features.members where !member.value.isEmpty { status[member.key] = member.value }
-        let comparable = Self.withoutHeartbeats(status)
+        let comparable: Value = NodeObject.comparable(status)
+        let isOverwritten: Bool = NodeObject.comparable(known["status"]) != lastStored
         let isDue = lastReport.map { MonotonicTime.now - $0 >= Limits.statusReport } ?? true
-        if isDue || comparable != lastStatus || !NodeView(known).isReady {
-          try await publish(status, over: known)
+        if isDue || comparable != lastStatus || isOverwritten || !NodeView(known).isReady {
+          lastStored = NodeObject.comparable(try await publish(status, over: known)["status"])
           if let boot: String = known["status"]["nodeInfo"]["bootID"].string, !boot.isEmpty, boot != facts.bootID {
             let message: String = "Node \(settings.nodeName) has been rebooted, boot id: \(facts.bootID)"
             events.record(known, .warning, reason: "Rebooted", message: message)
@@ -86,12 +88,14 @@ extension Agent {
           if lastReport == nil || NodeView(known).isReady != isReady {
             tell(of: known, isReady ? "NodeReady" : "NodeNotReady")
           }
-          for kind in Pressure.allCases where NodeObject.has(kind, status) != NodeObject.has(kind, known["status"]) {
+          for kind in Pressure.allCases
+          where lastReport == nil || NodeObject.has(kind, status) != NodeObject.has(kind, known["status"]) {
             tell(of: known, "Node" + kind.words(isOn: NodeObject.has(kind, status)).reason)
           }
           lastReport = .now
           lastStatus = comparable
         }
+        await mirrors.retryRemovals()
         try await localVolumes.trash.correct(NodeView(known))
         hasWarned = false
         isKnownToBeDeleted = false
@@ -119,13 +123,15 @@ extension Agent {
 
   /// The patch replaces all conditions, so it carries along those that others, such as a problem detector, have written
   /// since `node` was read.
-  private func publish(_ status: Value, over node: Value) async throws {
-    var (status, node): (Value, Value) = (status, node)
-    for attempt in 1...Limits.statusAttempts {
+  ///
+  /// - Returns: the Node as it was stored.
+  private func publish(_ status: Value, over node: Value) async throws -> Value {
+    var (status, node, attempt): (Value, Value, Int) = (status, node, 0)
+    while true {
+      attempt += 1
       let patch: Value = ["metadata": ["resourceVersion": node["metadata"]["resourceVersion"]], "status": status]
       do {
-        try await client.patch(.nodes, name: settings.nodeName, .merge, patch, subresource: "status")
-        return
+        return try await client.patch(.nodes, name: settings.nodeName, .merge, patch, subresource: "status")
       } catch let error as StatusError where error.code == 409 && attempt < Limits.statusAttempts {
         let current: Value = try await client.get(.nodes, name: settings.nodeName)
         status["conditions"] = KubePodAPI.conditions(
@@ -206,17 +212,6 @@ extension Agent {
         : "give this node a different range with --pod-cidr"
       throw RuntimeError(.network, "node \(name) already uses the pod CIDR \(other): \(advice)")
     }
-  }
-
-  private static func withoutHeartbeats(_ status: Value) -> Value {
-    var status = status
-    status["conditions"] = .array(
-      status["conditions"].elements.map { condition in
-        var condition = condition
-        condition["lastHeartbeatTime"] = .null
-        return condition
-      })
-    return status
   }
 
   /// Renews the lease by which the control plane sees that the node lives.

@@ -146,6 +146,11 @@ struct NodeObject: Sendable {
     for resource in previous["allocatable"].members where resource.key.contains("/") && !capacity.has(resource.key) {
       allocatable.set(resource.key, to: .null)
     }
+    // The machine may have been booted with other page sizes.
+    for pool in previous["capacity"].members where pool.key.hasPrefix("hugepages-") && !capacity.has(pool.key) {
+      capacity.set(pool.key, to: .null)
+      allocatable.set(pool.key, to: .null)
+    }
     let external: [Value] = externalAddresses.map { ["type": "ExternalIP", "address": Value($0.description)] }
     var status: Value = [
       "capacity": capacity, "allocatable": allocatable,
@@ -173,6 +178,19 @@ struct NodeObject: Sendable {
     if version.has(.nodeDeclaredFeatures) {
       status["declaredFeatures"] = Value(Self.declaredFeatures.filter { version.has($0.value) }.keys.sorted())
     }
+    return status
+  }
+
+  /// A status without what may change and need no report: the heartbeats, and the volumes, which others write.
+  static func comparable(_ status: Value) -> Value {
+    var status: Value = status
+    for key in ["volumesAttached", "volumesInUse"] { status.remove(key) }
+    status["conditions"] = .array(
+      status["conditions"].elements.map { (condition: Value) -> Value in
+        var condition: Value = condition
+        condition["lastHeartbeatTime"] = .null
+        return condition
+      })
     return status
   }
 

@@ -28,6 +28,8 @@ final class MirrorPods: PodAPI {
   private struct State {
     /// Mirrors by the uid of the pod that they show.
     var mirrors: [String: Value] = [:]
+    /// Mirrors that are still to be removed, by their own uids.
+    var unwanted: [String: Value] = [:]
     var pausesUntil: MonotonicTime?
   }
 
@@ -45,20 +47,29 @@ final class MirrorPods: PodAPI {
 
   func forget(of uid: String) { state.withLock { $0.mirrors[uid] = nil } }
 
-  /// Removes a mirror at once; succeeds if it is gone.
+  /// Removes a mirror at once; succeeds if it is gone. After a failure, ``retryRemovals()`` tries again.
   func remove(_ mirror: Value) async throws {
-    let key = ObjectKey(mirror)
+    let (key, uid): (ObjectKey, String) = (ObjectKey(mirror), mirror["metadata"]["uid"].string ?? "")
+    state.withLock { $0.unwanted[uid] = mirror }
     do {
       try await client.delete(
         .pods, namespace: key.namespace, name: key.name, uid: mirror["metadata"]["uid"].string,
         graceSeconds: 0)
     } catch let error as StatusError where error.code == 404 || error.code == 409 {}
+    state.withLock { $0.unwanted[uid] = nil }
+  }
+
+  /// A watch that resumes after an outage doesn't report those mirrors again.
+  func retryRemovals() async {
+    for mirror in state.withLock({ Array($0.unwanted.values) }) { try? await remove(mirror) }
   }
 
   /// The mirror of a pod, made if there is none.
   private func mirror(of pod: PodManifest) async throws -> Value {
     if let known = state.withLock({ $0.mirrors[pod.uid] }) { return known }
     let node = try await client.get(.nodes, name: nodeName)
+    // It would outlive its owner.
+    guard node["metadata"]["deletionTimestamp"].isNull else { throw Absent() }
     let wanted = Self.mirror(of: pod.object, node: node)
     do {
       let made = try await client.create(.pods, namespace: pod.namespace, wanted)

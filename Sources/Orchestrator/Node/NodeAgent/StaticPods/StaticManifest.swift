@@ -1,4 +1,5 @@
 import Crypto
+import Glibc
 import KubeAPI
 import KubeClient
 import KubeKinds
@@ -146,9 +147,10 @@ struct StaticManifest: Sendable {
   static func read(_ path: String, nodeName: String, seenAt: Timestamp, previous: Reading = Reading()) -> Reading {
     var files = [path]
     do throws(SystemError) {
-      if try Disk.kindIfPresent(path) == .directory {
+      // Links are followed, to the directory and in it. Opening a FIFO would wait for a writer.
+      if try Disk.kindIfPresent(path) != nil, Disk.type(path) == S_IFDIR {
         files = try Disk.list(path).filter { !$0.hasPrefix(".") }.map { "\(path)/\($0)" }
-          .filter { Disk.kind($0) != .directory }
+          .filter { Disk.type($0) ?? S_IFREG == S_IFREG }
       }
     } catch {
       return Reading(pods: previous.pods, files: previous.files, problems: [path: "\(error)"], isUnreadable: true)

@@ -128,7 +128,7 @@ actor StaticPods {
     do {
       try await mirrors.delete(PodManifest(manifest.object))
     } catch {
-      // Its mirror comes up again as one that nothing belongs to.
+      // The agent tries again with its next check of the Node.
       logger.debug(
         "cannot delete the mirror pod of {pod} yet: {error}", metadata: ["pod": "\(manifest.key)", "error": "\(error)"])
     }
