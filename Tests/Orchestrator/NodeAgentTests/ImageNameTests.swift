@@ -19,6 +19,7 @@ import Testing
     ("[fd00::1]:5000/app:1", "[fd00::1]:5000/app:1"),
     ("[::1]/app", "[::1]/app:latest"),
     ("Depot/app", "Depot/app:latest"),
+    ("old_depot.lan/app", "old_depot.lan/app:latest"),
     ("index.docker.io/library/x", "docker.io/library/x:latest"),
   ])
   func normalised(text: String, expected: String) {
@@ -34,6 +35,7 @@ import Testing
   @Test(arguments: [
     "", "Busybox", "a//b", "a/", "/a", "a:", "a:-x", "-a", "a-", "a..b", "a___b", "a b",
     "a@sha256:12", "team/App", "[]:1/a", "[::g]/a", "[::1/a", "[::1]:/a", "fd00::1/a",
+    "old_depot.lan:5000/a",
     "a@md5:00", "host:port/a", String(repeating: "a/", count: 600) + "a",
   ])
   func malformed(text: String) { #expect(ImageName(text) == nil) }

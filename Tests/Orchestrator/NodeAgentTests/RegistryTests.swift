@@ -99,6 +99,12 @@ struct RegistryTests {
     #expect(RegistryCredential.matches(RegistryCredential.place(key), repository) == isCovered)
   }
 
+  @Test(arguments: [("registry-1.docker.io/a/b", 1), ("docker.io/a/b", 0)])
+  func `a star is matched against the host in the image's name`(repository: String, count: Int) throws {
+    let own: RegistryCredential = RegistryCredential(place: "*.docker.io", user: "pod", password: "p")
+    #expect(try RegistrySettings().endpoints(for: repository, secrets: [own]).flatMap(\.credentials).count == count)
+  }
+
   @Test func `a registry at an IPv6 address gets its password`() throws {
     let own: RegistryCredential = RegistryCredential(place: "[fd00::1]:5000", user: "pod", password: "p")
     let found: [RegistryEndpoint] = try RegistrySettings().endpoints(for: "[fd00::1]:5000/web", secrets: [own])

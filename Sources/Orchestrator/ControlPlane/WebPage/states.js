@@ -20,6 +20,7 @@ const WAITING = new Map([
   ['ErrImagePull', 'Image not pulled'],
   ['ImagePullBackOff', 'Image not pulled'],
   ['ErrImageNeverPull', 'Image missing'],
+  ['ImageInspectError', 'Image unreadable'],
   ['InvalidImageName', 'Bad image name'],
   ['CreateContainerConfigError', 'Bad configuration'],
   ['CreateContainerError', 'Cannot start'],

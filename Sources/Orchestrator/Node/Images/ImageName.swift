@@ -43,7 +43,8 @@ public struct ImageName: Hashable, Sendable, CustomStringConvertible {
     if let slash = rest.firstIndex(of: "/") {
       let first = rest[..<slash]
       if first.contains(where: { $0 == "." || $0 == ":" || $0.isUppercase }) || first == "localhost" {
-        guard Self.isRegistry(first) else { return nil }
+        // The grammar has no underscore in a host, but lets one without a port pass as a part of the path.
+        guard Self.isRegistry(first) || Self.isPathComponent(first) else { return nil }
         registry = first == "index.docker.io" ? "docker.io" : String(first)
         rest = rest[rest.index(after: slash)...]
       }

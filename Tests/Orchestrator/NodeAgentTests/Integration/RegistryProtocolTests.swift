@@ -119,6 +119,22 @@ struct RegistryProtocolTests {
     #expect(await node.pull("\(registry.address)/app:v1", secrets) == nil)
   }
 
+  @Test func `the next password is tried if only the layers are refused`() async throws {
+    let reader: String = "Basic " + Base64.encode("reader:p".utf8)
+    let registry: MockRegistry = try await MockRegistry(MockImage()) { request in
+      guard let given: String = request.fields["Authorization"] else {
+        return HTTPResponse(status: 401, fields: ["WWW-Authenticate": "Basic realm=\"r\""])
+      }
+      return given != reader && request.target.segments.contains("blobs") ? HTTPResponse(status: 403) : nil
+    }
+    let secrets: [RegistryCredential] = ["lister", "guest", "reader"].map {
+      RegistryCredential(place: registry.address, user: $0, password: "p")
+    }
+    let reference: String = "\(registry.address)/app:v1"
+    #expect(await node.pull(reference, secrets.dropLast())?.contains("status 403") == true)
+    #expect(await node.pull(reference, secrets) == nil)
+  }
+
   @Test func `an image's age counts from the end of its pull`() async throws {
     let (image, store): (MockImage, ImageStore) = (MockImage(), node.store)
     let manifest: String = store.blobPath(Digest(of: image.content["v1"] ?? []))

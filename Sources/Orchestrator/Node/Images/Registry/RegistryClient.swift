@@ -98,6 +98,16 @@ final class RegistryClient: Sendable {
     }
   }
 
+  /// The endpoint once for each credential that isn't in use.
+  var alternatives: [RegistryEndpoint] {
+    let current: RegistryCredential? = state.withLock { $0.credential }
+    return endpoint.credentials.filter { $0 != current }.map { credential in
+      var other: RegistryEndpoint = endpoint
+      other.credentials = [credential]
+      return other
+    }
+  }
+
   private func use(_ credential: RegistryCredential?) {
     state.withLock { state in
       state.credential = credential

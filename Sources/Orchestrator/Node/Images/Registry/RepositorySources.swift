@@ -6,12 +6,14 @@ import Synchronization
 /// The endpoints of one pull. Each manifest and blob comes from the first that gives it.
 final class RepositorySources: Sendable {
   private let clients: [RegistryClient]
+  private let proxies: ProxySettings
   private let logger: Logger?
   /// Endpoints that couldn't be reached, by their index: each would cost its time-out again for every layer.
   private let unreachable = Mutex<[Int: ImageError]>([:])
 
   init(_ endpoints: [RegistryEndpoint], proxies: ProxySettings, logger: Logger?) {
     clients = endpoints.map { RegistryClient($0, proxies: proxies) }
+    self.proxies = proxies
     self.logger = logger
   }
 
@@ -30,7 +32,24 @@ final class RepositorySources: Sendable {
   /// Brings a blob into the store. Where one endpoint breaks off, the next is asked for the rest.
   func blob(_ digest: Digest, size: Int64, into store: ImageStore) async throws {
     guard let blob = try await IncomingBlob.claim(digest, size: size, in: store) else { return }
-    try await first(resolving: false) { try await BlobDownload(client: $0, blob: blob).run() }
+    try await first(resolving: false) { try await download(blob, with: $0) }
+  }
+
+  /// A credential may be good for manifests alone. Each other one gets a client of its own, because the layers that
+  /// are fetched in parallel share the first client's authorization.
+  private func download(_ blob: IncomingBlob, with client: RegistryClient) async throws {
+    do { try await BlobDownload(client: client, blob: blob).run() } catch let error as ImageError
+      where error.code == .refused
+    {
+      for endpoint in client.alternatives {
+        let other: RegistryClient = RegistryClient(endpoint, proxies: proxies)
+        defer { other.close() }
+        do { return try await BlobDownload(client: other, blob: blob).run() } catch let next as ImageError
+          where next.code == .refused
+        {}
+      }
+      throw error
+    }
   }
 
   /// - Throws: ``ImageError`` that lists why each endpoint failed.

@@ -23,7 +23,7 @@ extension PodWorker {
   /// Ends the back-off of containers whose image has been imported. Imported images need no request to a registry.
   fileprivate func retryImported() async {
     for (name, failure) in lifecycle.failures
-    where failure.reason == PodLifecycle.pullError || failure.reason == "ErrImageNeverPull" {
+    where [PodLifecycle.pullError, "ErrImageNeverPull", "ImageInspectError"].contains(failure.reason) {
       guard let reference = failure.image,
         let image = try? await environment.runtime.imageStatus(reference), !image.isPulled,
         let failedAt = lifecycle.failures[name]?.failedAt

@@ -77,8 +77,10 @@ public struct RegistrySettings: Sendable {
       let config = (names + ["*"]).compactMap { file.configs[$0] }.first
       if endpoint.tls == RegistryTLS() { endpoint.tls = config?.tls ?? RegistryTLS() }
       if endpoint.tls == RegistryTLS() { endpoint.tls = looseCertificates(of: names) }
+      // A key with a star may cover the registry only as the image's name spells it.
+      let spellings: [String] = names.contains(registry) ? [written] + names : names
       let offered: [RegistryCredential] = [secrets, ofNode].flatMap { source in
-        names.flatMap { RegistryCredential.all(in: source, for: "\($0)/\(endpoint.repository)") }
+        spellings.flatMap { RegistryCredential.all(in: source, for: "\($0)/\(endpoint.repository)") }
       }
       for credential in offered + [config?.credential].compactMap({ $0 }) {
         if !endpoint.credentials.contains(credential) { endpoint.credentials.append(credential) }
