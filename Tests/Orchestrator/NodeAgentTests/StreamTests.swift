@@ -170,6 +170,51 @@ import Testing
     await serving.value
   }
 
+  @Test(.timeLimit(.minutes(1)))
+  func `a server that listens only at the pod's address is reached, unless the sandbox has stopped`() async throws {
+    let server: MockRegistry = try await MockRegistry()
+    var pod: SandboxStatus = sandbox
+    pod.address = "127.0.0.1"
+    let refusing: NoRuntime = NoRuntime(connection: { throw SystemError("connect", number: ECONNREFUSED) })
+    let connection: ByteStream = try await PortForwarder(runtime: refusing, sandbox: pod).connect(UInt16(server.port))
+      .get()
+    try await connection.write(Array("GET /x HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
+    #expect(try await connection.read()?.starts(with: "HTTP/1.1 404".utf8) == true)
+    connection.close()
+    let stopped: NoRuntime = NoRuntime(connection: { throw RuntimeError(.notFound, "not running") })
+    let outcome = await PortForwarder(runtime: stopped, sandbox: pod).connect(UInt16(server.port))
+    #expect(throws: PortForwarder.Refusal.self) { try outcome.get() }
+    withExtendedLifetime(server) {}
+  }
+
+  @Test(.timeLimit(.minutes(1)), arguments: [false, true])
+  func `an error stream that is opened after its data stream gets the failure`(isAfterFailure: Bool) async throws {
+    let (client, server): (ByteStream, ByteStream) = try await Self.pair()
+    let (gate, open): (AsyncStream<Void>, AsyncStream<Void>.Continuation) = AsyncStream.makeStream()
+    let runtime: NoRuntime = NoRuntime(connection: {
+      for await _ in gate {}
+      throw SystemError("connect", number: ECONNREFUSED)
+    })
+    let serving: Task<Void, Never> = Task { await PortForwarder(runtime: runtime, sandbox: sandbox).run(server) }
+    let spdy: SPDYConnection = SPDYConnection(client)
+    let headers: [SPDYHeader] = [SPDYHeader(name: "port", value: "80"), SPDYHeader(name: "requestid", value: "0")]
+    try await spdy.open(1, headers + [SPDYHeader(name: "streamtype", value: "data")])
+    if isAfterFailure {
+      open.finish()
+      while try #require(await spdy.next()) != .data(stream: 1, [], isLast: true) {}
+    }
+    try await spdy.open(3, headers + [SPDYHeader(name: "streamtype", value: "error")])
+    while try #require(await spdy.next()) != .accepted(stream: 3) {}
+    open.finish()
+    var message: [UInt8] = []
+    while message.isEmpty {
+      if case .data(3, let bytes, true) = try #require(await spdy.next()) { message = bytes }
+    }
+    #expect(String(decoding: message, as: UTF8.self).hasSuffix("connection refused"))
+    client.close()
+    await serving.value
+  }
+
   @Test func `connections that have ended make room for others`() async throws {
     let (client, server) = try await Self.pair()
     let runtime = NoRuntime(connection: {
@@ -248,12 +293,13 @@ import Testing
       try agreed("base64.channel.k8s.io").fields["Sec-WebSocket-Protocol"] == "base64.channel.k8s.io")
     #expect(try agreed(nil).fields["Sec-WebSocket-Protocol"] == nil)
 
-    let (success, failure) = (CommandBridge.status(.exited(0)), CommandBridge.status(.exited(3)))
+    let success: Value = CommandBridge.status(.exited(0), of: ["true"])
+    let failure: Value = CommandBridge.status(.exited(3), of: ["ls", "/x"])
     for name in ["channel.k8s.io", "", "v3.channel.k8s.io"] {
       #expect(CommandProtocol.end(success, in: name) == [])
       #expect(
         CommandProtocol.end(failure, in: name)
-          == Array("command terminated with non-zero exit code: exit status 3".utf8))
+          == Array("command terminated with non-zero exit code: error executing command [ls /x], exit code 3".utf8))
     }
     #expect(CommandProtocol.end(success, in: "v4.channel.k8s.io") == success.json)
   }
@@ -294,9 +340,18 @@ import Testing
     #expect(size(#"{"Width":0,"Height":0}"#) == nil)
   }
 
+  @Test func `a terminal's size may be split anywhere`() {
+    let (sizes, text): (TerminalSizes, [UInt8]) = (TerminalSizes(), Array(#"{"Width":80,"Height":24} {"Wi"#.utf8))
+    #expect(text.compactMap { sizes.read([$0]) } == [.resize(columns: 80, rows: 24)])
+    #expect(sizes.read(Array(#"dth":9,"Height":8}{"#.utf8)) == .resize(columns: 9, rows: 8))
+  }
+
   @Test func `ends are told as clients read them`() {
-    #expect(CommandBridge.status(.exited(0))["status"].string == "Success")
-    let failure = CommandBridge.status(.exited(3))
+    #expect(CommandBridge.status(.exited(0), of: ["true"])["status"].string == "Success")
+    #expect(
+      CommandBridge.status(.failed("x"), of: [])["message"]
+        == "Internal error occurred: error attaching to container: x")
+    let failure = CommandBridge.status(.exited(3), of: ["ls"])
     #expect(failure["reason"].string == "NonZeroExitCode")
     #expect(failure["details"]["causes"][0]["message"].string == "3")
     #expect(

@@ -73,18 +73,12 @@ extension CRIRuntime {
       throw RuntimeError(.notFound, "sandbox \(id) is not running")
     }
     let pid = sandbox.record.usesHostNetwork ? getpid() : process(in: id)
-    do {
-      let descriptor = try await Disk.onThread {
-        let namespace = try Descriptor(opening: "/proc/\(pid ?? 0)/ns/net", O_RDONLY)
-        let outcome = clinux_connect_in_network(namespace.number, port, Int32(Limits.query / .milliseconds(1)))
-        return try SystemError.check(outcome, "connect to", "127.0.0.1:\(port)")
-      }
-      return try await Self.open { $0.withConnectedSocket(descriptor) }
-    } catch {
-      // gVisor and virtual machines have a loopback of their own, which the node can't reach.
-      guard pid == nil || sandbox.request?.handler != "", let address = sandbox.record.address else { throw error }
-      return try await Self.open { $0.connect(host: address.description, port: Int(port)) }
+    let descriptor = try await Disk.onThread {
+      let namespace = try Descriptor(opening: "/proc/\(pid ?? 0)/ns/net", O_RDONLY)
+      let outcome = clinux_connect_in_network(namespace.number, port, Int32(Limits.query / .milliseconds(1)))
+      return try SystemError.check(outcome, "connect to", "127.0.0.1:\(port)")
     }
+    return try await Self.open { $0.withConnectedSocket(descriptor) }
   }
 
   private static func open(_ connect: (ClientBootstrap) -> EventLoopFuture<any Channel>) async throws -> ByteStream {

@@ -78,7 +78,10 @@ final class RemoteCommand: RunningCommand {
     let cause = status["details"]["causes"].elements.first { $0["reason"] == "ExitCode" }
     if let code = cause?["message"].string.flatMap({ Int32($0) }) { return .exited(code) }
     let message = status["message"].string ?? "the container runtime closed the connection"
-    return .failed(String(message.trimmingPrefix("Internal error occurred: error executing command in container: ")))
+    return .failed(
+      String(
+        message.trimmingPrefix("Internal error occurred: error executing command in container: ")
+          .trimmingPrefix("Internal error occurred: error attaching to container: ")))
   }
 
   func write(_ bytes: [UInt8]) async throws {

@@ -61,9 +61,9 @@ extension AgentServer {
       }
       do {
         let command = try await runtime.streams(of: id, options)
-        await CommandBridge.run(command, channel)
+        await CommandBridge.run(command, arguments: options.command, channel)
       } catch {
-        await channel.finish(CommandBridge.status(.failed("\(error)")))
+        await channel.finish(CommandBridge.status(.failed("\(error)"), of: options.command))
       }
     }
   }

@@ -2,6 +2,7 @@ import Containers
 import HTTPServer
 import KubeAPI
 import SPDY
+import Synchronization
 
 /// The protocols of "Remote command" as they differ in their last word: the newer ones tell the end as a Status, the
 /// others say only what went wrong, as text.
@@ -34,6 +35,23 @@ enum CommandInput: Sendable, Equatable {
   }
 }
 
+/// Reads a client's terminal sizes. They are a stream of JSON objects, which may be split anywhere.
+final class TerminalSizes: Sendable {
+  /// The most that is kept of an unfinished object.
+  private static let restBytes: Int = 256
+  private let rest: Mutex<[UInt8]> = Mutex([])
+
+  /// Returns the last size that these bytes complete.
+  func read(_ bytes: [UInt8]) -> CommandInput? {
+    rest.withLock { rest in
+      let all: [UInt8] = rest + bytes
+      let end: Int = all.lastIndex(of: UInt8(ascii: "}")).map { $0 + 1 } ?? 0
+      rest = Array(all[end...].suffix(Self.restBytes))
+      return CommandInput(resize: Array(all[..<end]))
+    }
+  }
+}
+
 /// The client's end of an exec or attach, whatever protocol carries it.
 protocol CommandChannel: Sendable {
   /// The next thing the client sends; nil when it has gone.
@@ -45,7 +63,8 @@ protocol CommandChannel: Sendable {
 
 /// Connects a client with a command until the command ends.
 enum CommandBridge {
-  static func run(_ command: some RunningCommand, _ channel: some CommandChannel) async {
+  /// - Parameter arguments: the command line; empty for an attach.
+  static func run(_ command: some RunningCommand, arguments: [String], _ channel: some CommandChannel) async {
     let input = Task {
       do {
         while let event = try await channel.next() {
@@ -64,28 +83,30 @@ enum CommandBridge {
     let end = await command.pump { bytes, isError in
       try await channel.send(bytes, isError: isError)
     }
-    await channel.finish(status(end))
+    await channel.finish(status(end, of: arguments))
     input.cancel()
   }
 
-  /// How a command ended, as clients expect it: they take the exit code from the cause.
-  static func status(_ end: ExecEnd) -> Value {
+  /// How a command ended, as clients expect it: they take the exit code from the cause. The words are containerd's.
+  static func status(_ end: ExecEnd, of arguments: [String]) -> Value {
     switch end {
     case .exited(0): return ["metadata": [:], "status": "Success"]
     case .exited(let code):
+      let cause: String = "error executing command [\(arguments.joined(separator: " "))], exit code \(code)"
       return [
         "metadata": [:], "status": "Failure",
-        "message": Value("command terminated with non-zero exit code: exit status \(code)"),
+        "message": Value("command terminated with non-zero exit code: \(cause)"),
         "reason": "NonZeroExitCode",
         "details": ["causes": [["reason": "ExitCode", "message": Value("\(code)")]]],
       ]
     case .failed(let message):
+      let cause: String =
+        (arguments.isEmpty ? "error attaching to container: " : "error executing command in container: ") + message
       return [
         "metadata": [:], "status": "Failure",
-        "message": Value(
-          "Internal error occurred: error executing command in container: \(message)"),
+        "message": Value("Internal error occurred: \(cause)"),
         "reason": "InternalError",
-        "details": ["causes": [["message": Value("error executing command in container: \(message)")]]],
+        "details": ["causes": [["message": Value(cause)]]],
         "code": 500,
       ]
     }
@@ -137,6 +158,7 @@ final class WebSocketCommandChannel: CommandChannel {
   private let stream: ByteStream
   private let protocolName: String
   private let coding: ChannelCoding
+  private let sizes: TerminalSizes = TerminalSizes()
 
   init(_ stream: ByteStream, protocolName: String) {
     self.stream = stream
@@ -156,7 +178,7 @@ final class WebSocketCommandChannel: CommandChannel {
       switch channel {
       case Number.input where !bytes.isEmpty: return .bytes(bytes)
       case Number.resize:
-        if let event = CommandInput(resize: bytes) { return event }
+        if let event = sizes.read(bytes) { return event }
       case Number.close where bytes.first == Number.input: return .ended
       default: break
       }
@@ -182,6 +204,7 @@ final class SPDYCommandChannel: CommandChannel {
 
   private let connection: SPDYConnection
   private let streams: [String: UInt32]
+  private let sizes: TerminalSizes = TerminalSizes()
   private let protocolName: String
 
   /// Waits until the client has opened the streams it asked for.
@@ -211,7 +234,7 @@ final class SPDYCommandChannel: CommandChannel {
           if isLast { connection.unread(.data(stream: id, [], isLast: true)) }
           return .bytes(bytes)
         }
-        if id == streams["resize"], let resize = CommandInput(resize: bytes) { return resize }
+        if id == streams["resize"], let resize = sizes.read(bytes) { return resize }
       case .reset(let id) where id == streams["stdin"]: return .ended
       case .goAway: return nil
       case .opened, .accepted, .reset, .ping: break

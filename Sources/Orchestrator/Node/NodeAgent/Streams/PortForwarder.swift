@@ -3,6 +3,8 @@ import Glibc
 import HTTPServer
 import HostEnvironment
 import Linux
+import NIOCore
+import NIOPosix
 import SPDY
 import Synchronization
 
@@ -24,6 +26,8 @@ struct PortForwarder: Sendable {
     /// How long a pod may go on sending after the client has ended its direction. kubectl reports a closed connection
     /// and a half-closed one alike.
     static let halfClose: Duration = .seconds(5)
+    /// How long a connection to one of the pod's addresses may take.
+    static let connect: TimeAmount = .seconds(5)
   }
 
   let runtime: any ContainerRuntime
@@ -35,16 +39,14 @@ struct PortForwarder: Sendable {
   private struct Target {
     /// Nil after a failure. Closing it ends both of the client's streams, for which kubectl waits.
     let connection: Task<ByteStream?, Never>
-    let progress: Progress
+    let outcome: Outcome
     /// The last write; each waits for the one before.
     var delivery: Task<Void, Never>?
     /// The client has ended its direction.
     var hasClientEnded = false
 
     /// Clients say nothing more of a connection that has failed, or that both sides have ended.
-    var isOver: Bool {
-      progress.hasFailed.load(ordering: .relaxed) || hasClientEnded && progress.hasPodEnded.load(ordering: .relaxed)
-    }
+    var isOver: Bool { outcome.message.map { !$0.isEmpty || hasClientEnded } ?? false }
 
     mutating func enqueue(_ step: @escaping @Sendable (ByteStream?) async -> Void) {
       delivery = Task { [delivery, connection] in
@@ -66,9 +68,22 @@ struct PortForwarder: Sendable {
     }
   }
 
-  private final class Progress: Sendable {
-    let hasFailed: Atomic<Bool> = Atomic(false)
-    let hasPodEnded: Atomic<Bool> = Atomic(false)
+  /// Brings together a connection's error stream and the message that ends it. Either may come first.
+  private final class Outcome: Sendable {
+    private let state: Mutex<(stream: UInt32?, message: String?)> = Mutex((nil, nil))
+
+    /// Nil until the pod's side has ended; empty unless the connection failed.
+    var message: String? { state.withLock { $0.message } }
+
+    /// Takes one of the two, and sends the message if the other is known.
+    func note(stream: UInt32? = nil, message: String? = nil, _ spdy: SPDYConnection) async {
+      let known: (UInt32?, String?) = state.withLock { state in
+        state = (state.stream ?? stream, state.message ?? message)
+        return state
+      }
+      guard case (let id?, let text?) = known else { return }
+      try? await spdy.send(SPDYWriter.data(id, Array(text.utf8), isLast: true))
+    }
   }
 
   /// Serves until the client goes.
@@ -76,6 +91,8 @@ struct PortForwarder: Sendable {
     let spdy = SPDYConnection(stream)
     /// Error streams that wait for their data stream, by request.
     var waiting: [String: UInt32] = [:]
+    /// Connections that wait for their error stream, by request. A client may never open one.
+    var unpaired: [String: Outcome] = [:]
     var targets: [UInt32: Target] = [:]
     // Only what has been counted as queued is reported here, which bounds the buffer.
     let (written, report): (AsyncStream<Int>, AsyncStream<Int>.Continuation) = AsyncStream.makeStream()
@@ -95,13 +112,21 @@ struct PortForwarder: Sendable {
           try await spdy.reply(to: id)
           let request = header("requestid")
           if header("streamtype").lowercased() == "error" {
-            waiting[request] = id
+            if let outcome: Outcome = unpaired.removeValue(forKey: request) {
+              await outcome.note(stream: id, spdy)
+            } else {
+              waiting[request] = id
+            }
             continue
           }
-          let errors = waiting.removeValue(forKey: request)
-          let (port, progress): (String, Progress) = (header("port"), Progress())
-          let connection: Task<ByteStream?, Never> = Task { await open(id, errors: errors, port: port, progress, spdy) }
-          targets.updateValue(Target(connection: connection, progress: progress), forKey: id)?.close(within: halfClose)
+          let (port, outcome): (String, Outcome) = (header("port"), Outcome())
+          if let errors: UInt32 = waiting.removeValue(forKey: request) {
+            await outcome.note(stream: errors, spdy)
+          } else if !request.isEmpty, unpaired.count < Limits.pairs {
+            unpaired[request] = outcome
+          }
+          let connection: Task<ByteStream?, Never> = Task { await open(id, port: port, outcome, spdy) }
+          targets.updateValue(Target(connection: connection, outcome: outcome), forKey: id)?.close(within: halfClose)
         case .data(let id, let bytes, let isLast):
           guard targets[id]?.hasClientEnded == false else { continue }
           let weight: Int = max(bytes.count, 1 << 10)
@@ -138,11 +163,16 @@ struct PortForwarder: Sendable {
     var message: String
   }
 
-  /// Connects to a port on the pod's loopback.
+  /// Connects to a port on the pod's loopback, or else at one of its addresses. A server may listen only there, and
+  /// gVisor and virtual machines have a loopback of their own, which the node can't reach.
   func connect(_ port: UInt16) async -> Result<ByteStream, Refusal> {
     do {
       return .success(try await runtime.connect(to: sandbox.id, port: port))
     } catch {
+      // Another error may mean that the sandbox has stopped, and that another pod has its address.
+      for address in sandbox.addresses where error is SystemError {
+        if let connection: ByteStream = try? await Self.connect(to: address, port) { return .success(connection) }
+      }
       let reason: String = (error as? SystemError)?.number == ECONNREFUSED ? "connect: connection refused" : "\(error)"
       return .failure(
         Refusal(
@@ -153,15 +183,19 @@ struct PortForwarder: Sendable {
     }
   }
 
-  private func open(
-    _ id: UInt32, errors: UInt32?, port: String, _ progress: Progress, _ spdy: SPDYConnection
-  ) async -> ByteStream? {
+  private static func connect(to address: String, _ port: UInt16) async throws -> ByteStream {
+    let opening: ByteStream.Opening = ByteStream.Opening()
+    _ = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+      .channelOption(.autoRead, value: false)
+      .channelOption(.allowRemoteHalfClosure, value: true)
+      .channelInitializer { opening.initialize($0) }
+      .connectTimeout(Limits.connect).connect(to: SocketAddress(ipAddress: address, port: Int(port))).get()
+    return try opening.stream
+  }
+
+  private func open(_ id: UInt32, port: String, _ outcome: Outcome, _ spdy: SPDYConnection) async -> ByteStream? {
     func end(_ message: String) async {
-      progress.hasFailed.store(!message.isEmpty, ordering: .relaxed)
-      progress.hasPodEnded.store(true, ordering: .relaxed)
-      if let errors {
-        try? await spdy.send(SPDYWriter.data(errors, Array(message.utf8), isLast: true))
-      }
+      await outcome.note(message: message, spdy)
       try? await spdy.send(SPDYWriter.data(id, [], isLast: true))
     }
     guard let number = UInt16(port), number > 0 else {
