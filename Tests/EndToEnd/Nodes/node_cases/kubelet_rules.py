@@ -122,12 +122,28 @@ class KubeletRules(NodeCase):
         node.start()
         self.api.patch("Node", node.name, {"metadata": {"labels": {"kubernetes.io/os": None}}})
         wait_until("the label is back", lambda: node.get()["metadata"]["labels"].get("kubernetes.io/os") == "linux", 60)
-        changed = node.get()
-        changed["status"]["nodeInfo"]["bootID"] = "earlier"
-        del changed["metadata"]["resourceVersion"]
-        self.api.text(f"/api/v1/nodes/{node.name}/status", "PUT", changed)
+
+        def overwrite_boot_id():
+            changed = node.get()
+            changed["status"]["nodeInfo"]["bootID"] = "earlier"
+            del changed["metadata"]["resourceVersion"]
+            self.api.text(f"/api/v1/nodes/{node.name}/status", "PUT", changed)
+
+        def reports(words):
+            events = json.loads(self.api.text("/api/v1/events"))["items"]
+            start = f"Node {node.name} {words}"
+            return sum(event.get("count") or 1 for event in events if event.get("message", "").startswith(start))
+
+        rebooted, has_memory = "has been rebooted", "status is now: NodeHasSufficientMemory"
+        overwrite_boot_id()
         wait_until("the boot ID is back", lambda: node.get()["status"]["nodeInfo"]["bootID"] != "earlier", 60)
-        wait_until("the reboot is reported", lambda: f"Node {node.name} has been rebooted" in self.api.text("/api/v1/events"), 60)
+        wait_until("the running agent reports the reboot", lambda: reports(rebooted), 60)
+        node.stop_agent()
+        overwrite_boot_id()
+        before = {words: reports(words) for words in (rebooted, has_memory)}
+        node.start()
+        for words, count in before.items():
+            wait_until(f"the start reports '{words}'", lambda w=words, n=count: reports(w) > n, 60)
 
     def test_volumes_in_memory_have_statistics(self):
         node = self.node()
