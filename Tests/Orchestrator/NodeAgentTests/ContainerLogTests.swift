@@ -290,6 +290,23 @@ import Testing
     #expect(try read(path, "?tailLines=2&timestamps=true") == "\(stamp) \(long)\n\(stamp) b\n")
   }
 
+  @Test func `a record may have several tags`() throws {
+    let (path, stamp): (String, String) = (try write([]), time.nanosecondText)
+    defer { unlink(path) }
+    try Disk.write(Array("\(stamp) stdout P:x:y a \n\(stamp) stdout F:x  b\n\(stamp) stdout F \n".utf8), to: path)
+    #expect(try read(path) == "a  b\n\n")
+  }
+
+  @Test func `wrong requests have kubelet's status codes`() throws {
+    for (query, code) in [("tail=-1", 422), ("tailLines=x", 400)] {
+      let target: RequestTarget = try #require(RequestTarget("/x?" + query))
+      let error: StatusError? = #expect(throws: StatusError.self) { try LogOptions(target, now: time) }
+      #expect(error?.code == code)
+    }
+    let pod: Value = ["spec": ["containers": [["name": "a"]], "ephemeralContainers": [["name": "b"]]]]
+    #expect(["a", "b", "c"].map { AgentServer.hasContainer($0, pod) } == [true, true, false])
+  }
+
   @Test func `a tail may be asked for by its older name`() throws {
     let path: String = try write([(.output, "a\nb\n")])
     defer { unlink(path) }

@@ -10,6 +10,7 @@ import Synchronization
 import TestKit
 import Testing
 
+@testable import ClusterDNS
 @testable import Containers
 @testable import Linux
 @testable import NodeAgent
@@ -171,6 +172,30 @@ struct StaticPodTests {
     let pod: PodManifest = PodManifest(try manifest(text).object)
     await #expect(throws: MirrorPods.Absent.self) { try await mirrors.publish([:], of: pod) }
     #expect(server.requests[before...].map(\.method).filter { $0 != "GET" } == ["DELETE"])
+  }
+
+  @Test func `the node lists a static pod in its mirror's place, with a status that the API has not taken`()
+    async throws
+  {
+    let folder: TestFolder = TestFolder()
+    let server: MockRegistry = try await MockRegistry(tls: .untrusted()) { _ in HTTPResponse(status: 403) }
+    let environment: PodWorker.Environment = PodWorker.Environment(
+      runtime: NoRuntime(), api: try Self.mirrors(server: "https://\(server.address)", folder),
+      paths: PodPaths(root: folder.path), addresses: [], nodeName: "n", resolver: NodeResolver { _ in "" },
+      logger: Logger(label: "test"))
+    let object: Value = try manifest(text).object
+    let worker: PodWorker = PodWorker(object, mustPublish: true, environment: environment)
+    var lifecycle: PodLifecycle = await worker.lifecycle
+    var decision: PodLifecycle.Decision = lifecycle.decide(PodManifest(object), [], now: now)
+    decision.status = ["phase": "Running"]
+    #expect(await worker.report(decision, isLast: true) == false)
+    let own: Value = try #require(await worker.staticPod)
+    #expect(own["status"]["phase"] == "Running" && own["metadata"] == object["metadata"])
+    var mirror: Value = MirrorPods.mirror(of: object, node: ["metadata": ["name": "n", "uid": "1"]])
+    mirror["metadata"]["uid"] = "mirror"
+    let other: Value = ["metadata": ["uid": "other"]]
+    #expect(AgentServer.list([mirror, other], staticPods: [own])["items"].elements == [other, own])
+    withExtendedLifetime((folder, server)) {}
   }
 
   @Test func `a cancelled wait for an unreadable directory gives no list of pods`() async throws {
@@ -433,15 +458,26 @@ struct ResourceMetricsTests {
     #expect(document["pods"][0]["podRef"] == ["name": "p", "namespace": "ns", "uid": "u"])
   }
 
+  @Test func `the short summary has available memory, and neither files nor processes`() {
+    var snapshot: ResourceSampler.Snapshot = snapshot
+    snapshot.pods[0].sample?.usage.processes = 3
+    let pod: Value = ["spec": ["containers": [["name": "c", "resources": ["limits": ["memory": "3000"]]]]]]
+    let document: Value = StatsSummary.document(
+      snapshot, nodeName: "n", memoryBytes: 10_000, files: nil, bootedAt: .now, manifest: { _, _ in pod })
+    #expect(document["pods"][0]["memory"]["availableBytes"] == 952)
+    #expect(document["pods"][0]["containers"][0]["memory"]["availableBytes"] == 952)
+    #expect(!document["node"].has("fs") && !document["pods"][0].has("process_stats"))
+  }
+
   @Test func `available memory is measured against the limit that holds`() {
     let limited: Value = ["name": "a", "resources": ["limits": ["memory": "100"]]]
     var spec: Value = ["containers": [limited, limited], "initContainers": [["name": "b"]]]
-    #expect(StatsDetail.memoryLimit(ofPod: spec) == 200 && StatsDetail.memoryLimit(ofContainer: "b", in: spec) == nil)
+    #expect(StatsSummary.memoryLimit(ofPod: spec) == 200 && StatsSummary.memoryLimit(ofContainer: "b", in: spec) == nil)
     spec["initContainers"] = [["name": "b", "restartPolicy": "Always"]]
-    #expect(StatsDetail.memoryLimit(ofPod: spec) == nil)
+    #expect(StatsSummary.memoryLimit(ofPod: spec) == nil)
     spec["resources"] = ["limits": ["memory": "500"]]
-    #expect(StatsDetail.memoryLimit(ofPod: spec) == 500)
-    #expect(["a", "b"].map { StatsDetail.memoryLimit(ofContainer: $0, in: spec) } == [100, 500])
+    #expect(StatsSummary.memoryLimit(ofPod: spec) == 500)
+    #expect(["a", "b"].map { StatsSummary.memoryLimit(ofContainer: $0, in: spec) } == [100, 500])
   }
 
   @Test("interfaces are read as the kernel tells them")

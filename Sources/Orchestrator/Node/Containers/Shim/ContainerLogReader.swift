@@ -145,7 +145,8 @@ public struct ContainerLogReader: ~Copyable {
     else { return }
     let isPartial = record[second + 1] == UInt8(ascii: "P")
     if !isPartial { linesLeft -= 1 }
-    let text = second + 3 <= record.endIndex ? record[(second + 3)...] : []
+    // Further tags may follow the first, after colons.
+    let text: ArraySlice<UInt8> = record[(second + 1)...].drop { $0 != space }.dropFirst()
     if let since = options.since {
       guard let time = try? Timestamp(String(decoding: record[..<first], as: UTF8.self)),
         time >= since

@@ -19,7 +19,7 @@ import Logging
 /// | `/metrics/probes` | the results of containers' probes |
 /// | `/metrics/slis` | the health check |
 /// | `/metrics` | what the agent does |
-/// | `/pods` | the pods that the API has for this node |
+/// | `/pods` | the pods that the API has for this node, and the static ones |
 /// | `/runningpods` | the pods that run here, whether the API knows them or not |
 /// | `/logs/PATH` | what the machine's own programs log |
 /// | `/configz` | how the agent is set up |
@@ -71,9 +71,11 @@ struct AgentServer: Sendable {
     case "metrics" where segments == ["metrics", "slis"]: return metrics.indicators()
     case "metrics" where segments.count == 1: return await metrics.component(runtime.pods()).compressed(for: request)
     case "pods" where segments.count == 1:
-      return json([
-        "kind": "PodList", "apiVersion": "v1", "metadata": [:], "items": .array(pods.list()),
-      ])
+      var own: [Value] = []
+      for worker in metrics.workers() {
+        if let pod: Value = await worker.staticPod { own.append(pod) }
+      }
+      return json(Self.list(pods.list(), staticPods: own))
     case "runningpods" where segments.count == 1: return json(Self.running(runtime.pods()))
     case "logs": return SystemLogs().respond(to: Array(segments.dropFirst()))
     case "configz" where segments.count == 1: return json(configuration)
@@ -89,6 +91,12 @@ struct AgentServer: Sendable {
       return StatusPages("kubelet", ServedVersion.ofProcess.current, paths: ["/configz", "/healthz", "/metrics"])
         .response(to: request) ?? .text(404, "404 page not found")
     }
+  }
+
+  /// A static pod takes the place of its mirror, which it may not have.
+  static func list(_ pods: [Value], staticPods: [Value]) -> Value {
+    let items: [Value] = pods.filter { Agent.workerUID(of: $0) != nil } + staticPods
+    return ["kind": "PodList", "apiVersion": "v1", "metadata": [:], "items": .array(items)]
   }
 
   /// Pods made of what runs: each with its running containers' names.
@@ -142,7 +150,7 @@ struct AgentServer: Sendable {
     do {
       options = try LogOptions(target, now: .wallClock())
     } catch {
-      return .text(400, error.message)
+      return .text(error.code, error.message)
     }
     let object = pods.get(namespace: namespace, name: pod)
     let status = object.map { PodManifest($0).recordedStatus(container) } ?? .null
@@ -151,6 +159,9 @@ struct AgentServer: Sendable {
       return .text(404, "pod \"\(pod)\" does not exist")
     }
     let attempts: [ContainerStatus] = sandboxes.flatMap(\.containers).filter { $0.name == container }
+    if attempts.isEmpty, let object, !Self.hasContainer(container, object) {
+      return .text(404, "container \"\(container)\" not found in pod \"\(pod)\"")
+    }
     guard let wanted: ContainerStatus = Self.attempt(among: attempts, status, isPrevious: options.previous) else {
       return .text(
         400,
@@ -172,6 +183,12 @@ struct AgentServer: Sendable {
           return false
         }
       })
+  }
+
+  static func hasContainer(_ name: String, _ pod: Value) -> Bool {
+    ["containers", "initContainers", "ephemeralContainers"].contains { list in
+      pod["spec"][list].elements.contains { $0["name"].string == name }
+    }
   }
 
   /// The attempt of a container whose log is meant.

@@ -6,12 +6,14 @@ import KubeClient
 extension LogOptions {
   /// Reads the query of a log request.
   ///
-  /// - Throws: 400, for a parameter that makes no sense.
+  /// - Throws: 400 for a malformed parameter, and 422 for a number that is too small.
   init(_ target: RequestTarget, now: Timestamp) throws(StatusError) {
     self.init()
     func number(_ name: String, least: Int) throws(StatusError) -> Int? {
       guard let value = try target.integer(name) else { return nil }
-      guard value >= least else { throw .badRequest("invalid value \"\(value)\" of \(name)") }
+      guard value >= least else {
+        throw StatusError(code: 422, reason: .invalid, message: "invalid value \"\(value)\" of \(name)")
+      }
       return Int(value)
     }
     (follow, previous, timestamps) = (target.isTrue("follow"), target.isTrue("previous"), target.isTrue("timestamps"))

@@ -19,10 +19,10 @@ struct MetricsEndpoints: Sendable {
   /// - Parameter isShort: only processors and memory.
   func summary(isShort: Bool) async -> HTTPResponse {
     let snapshot = await sampler.last
-    let files = Disk.capacity(of: directory).map { (total: $0.total, available: $0.available) }
+    let files = isShort ? nil : Disk.capacity(of: directory).map { (total: $0.total, available: $0.available) }
     var document = StatsSummary.document(
       snapshot, nodeName: nodeName, memoryBytes: Machine.memoryBytes, files: files,
-      bootedAt: Machine.bootTime(now: .wallClock()))
+      bootedAt: Machine.bootTime(now: .wallClock()), manifest: detail.manifest)
     if !isShort { document = await detail.added(to: document, snapshot) }
     return HTTPResponse(
       status: 200, fields: ["Content-Type": "application/json"], body: .bytes(document.json))

@@ -51,7 +51,6 @@ struct StatsDetail: Sendable {
   private func describe(_ value: Value, _ pod: ResourceSampler.Pod, _ now: Timestamp) -> Value {
     var value = value
     let object = manifest(pod.namespace, pod.name) ?? .null
-    let spec = object["spec"]
     var own = Disk.Size()
     value["containers"] = .array(
       zip(value["containers"].elements, pod.containers).map { told, container in
@@ -64,14 +63,9 @@ struct StatsDetail: Sendable {
           own.files += size.files
           told[key] = files
         }
-        if let most: Int64 = Self.memoryLimit(ofContainer: container.name, in: spec) {
-          told["memory"]["availableBytes"] = Self.available(most, container.sample)
-        }
         return told
       })
-    if let limit: Int64 = Self.memoryLimit(ofPod: spec), let sample = pod.sample {
-      value["memory"]["availableBytes"] = Self.available(limit, sample)
-    }
+    if let count = pod.sample?.usage.processes { value["process_stats"] = ["process_count": Value(count)] }
     if !pod.interfaces.isEmpty { value["network"] = Self.network(pod.interfaces, now) }
 
     let claims = PodView(object).claims
@@ -98,30 +92,6 @@ struct StatsDetail: Sendable {
     if !volumes.isEmpty { value["volume"] = .array(volumes) }
     if let files = Self.files(paths.root, own, now) { value["ephemeral-storage"] = files }
     return value
-  }
-
-  /// A container without a limit of its own has the pod's.
-  static func memoryLimit(ofContainer name: String, in spec: Value) -> Int64? {
-    let own: Value? = (spec["containers"].elements + spec["initContainers"].elements).first {
-      $0["name"].string == name
-    }
-    return own.flatMap(memoryLimit(of:)) ?? memoryLimit(of: spec)
-  }
-
-  /// The pod's own limit, or else that of all its lasting containers together, whether or not they run now.
-  static func memoryLimit(ofPod spec: Value) -> Int64? {
-    let sidecars: [Value] = spec["initContainers"].elements.filter { $0["restartPolicy"] == "Always" }
-    let limits: [Int64?] = (spec["containers"].elements + sidecars).map(memoryLimit(of:))
-    let sum: Int64 = Int64(clamping: limits.reduce(Int128(0)) { $0 + Int128($1 ?? 0) })
-    return memoryLimit(of: spec) ?? (sum > 0 && !limits.contains(nil) ? sum : nil)
-  }
-
-  private static func memoryLimit(of owner: Value) -> Int64? {
-    (owner["resources"]["limits"]["memory"].quantity?.value).flatMap { $0 > 0 ? $0 : nil }
-  }
-
-  private static func available(_ limit: Int64, _ sample: ResourceSampler.Sample) -> Value {
-    Value(max(0, limit - Int64(clamping: sample.usage.workingSetBytes)))
   }
 
   /// - Parameter size: what is used; nil for all that is used of the file system.

@@ -12,6 +12,7 @@ extension PodWorker {
   /// - Parameter isLast: the node shuts down next, so the request can't be left to the background.
   func report(_ decision: PodLifecycle.Decision, isLast: Bool) async -> Bool {
     guard let status: Value = decision.status, !isGone else { return true }
+    decidedStatus = status
     guard background[.publication] == nil else { return false }
     guard differs(status) else { return true }
     if isLast { return await publish(status, of: pod) }
@@ -21,6 +22,14 @@ extension PodWorker {
       $0.failedPublication = await $0.publish(status, of: pod) ? nil : .now
     }
     return hasEnded && failedPublication == nil
+  }
+
+  /// The pod with its latest status, if a file on the node describes it.
+  var staticPod: Value? {
+    guard environment.api is MirrorPods, !isGone else { return nil }
+    var object: Value = pod.object
+    for member in decidedStatus.members { object["status"][member.key] = member.value.withoutNulls }
+    return object
   }
 
   /// Whether publishing `status` would change the object.

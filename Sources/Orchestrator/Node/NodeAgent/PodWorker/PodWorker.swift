@@ -108,6 +108,8 @@ actor PodWorker {
   var kubeletFolder: KubeletFolderState?
   /// The status that was published last, and what the API made of it.
   var lastPublication: (given: Value, stored: Value)?
+  /// The status that was decided last, whether or not the API has it.
+  var decidedStatus: Value = .null
   /// When the last publication failed; nil if it succeeded.
   var failedPublication: MonotonicTime?
   /// Whether the object's status may not be the API's.
