@@ -60,7 +60,82 @@ import Testing
       'initContainers':[{'volumeMounts':[\(mounts)]}],'containers':[{'volumeMounts':[{'name':'v','mountPath':'/c'},
       {'name':'w','mountPath':'/c/a'},{'name':'w','mountPath':'/c/b'},{'name':'w','mountPath':'/c/deep/er'}]}]
       """)
-    #expect(PodVolumes.coveredNames(in: "v", pod) == Set(covered))
+    let nested: NestedMounts = NestedMounts(in: "v", pod)
+    #expect(nested.covered.subtracting(["deep/er"]) == Set(covered))
+    #expect(nested.folders == (mounts.contains("subPathExpr") ? [] : ["deep"]))
+  }
+
+  @Test(arguments: [false, true])
+  func `a mount point among the keys of a subdirectory survives updates`(isOfEarlierRelease: Bool) throws {
+    let volume: String = folder.path + "/v"
+    let nested: NestedMounts = NestedMounts(covered: ["d/over"], folders: ["d"])
+    func publish(_ text: String, as keys: [String], _ nested: NestedMounts) throws -> String? {
+      var files: PodVolumes.Files = PodVolumes.Files(nested: nested)
+      for key in keys { try files.add(key, Array(text.utf8), 0o644) }
+      try PodVolumes(paths: paths, api: api).publish(files, to: volume, group: nil)
+      return Disk.target(ofLink: volume + "/..data")
+    }
+    let keys: [String] = ["d/gone", "d/kept", "d/over", "d/e/deep"]
+    let version: String? = try publish("old", as: keys, isOfEarlierRelease ? NestedMounts() : nested)
+    #expect(try publish("old", as: keys, nested) == version)
+    #expect(Disk.kind(volume + "/d") == (isOfEarlierRelease ? .link : .directory))
+    if isOfEarlierRelease { return }
+    try Disk.makeDirectories(volume + "/d/over")
+    _ = try publish("new", as: Array(keys.dropFirst()), nested)
+    #expect(Disk.names(in: volume + "/d") == ["e", "kept", "over"] && Disk.kind(volume + "/d/over") == .directory)
+    #expect(Disk.readLine(volume + "/d/kept") == "new" && Disk.readLine(volume + "/d/e/deep") == "new")
+  }
+
+  @Test(arguments: [
+    ("inner", true), ("./inner/../inner", true), ("/", false), ("..", false), ("inner/../..", false),
+    ("missing", false), ("link", false),
+  ])
+  func `a subPath in memory follows only links that stay in the volume`(target: String, isAllowed: Bool) async throws {
+    let sandbox: String = folder.path + "/sandbox"
+    try Disk.makeDirectories(sandbox + "/inner")
+    try #require(symlink(target, sandbox + "/link") == 0)
+    let pod: PodManifest = pod(
+      """
+      'volumes':[{'name':'v','emptyDir':{'medium':'Memory'}}],
+      'containers':[{'name':'c','volumeMounts':[{'name':'v','mountPath':'/v','subPath':'link/new'}]}]
+      """)
+    var refusal: String?
+    do { try await configure(pod, sandbox: sandbox) } catch let error as PreparationError { refusal = "\(error)" }
+    #expect(refusal == (isAllowed ? nil : "subPath \"link/new\" escapes its volume"))
+  }
+
+  @Test func `a subPath below a file is the author's error`() throws {
+    try Disk.write([], to: folder.path + "/file", isDurable: false)
+    #expect(throws: PreparationError.self) { _ = try ContainerPreparation.resolve("file/new", in: folder.path) }
+  }
+
+  @Test func `a claim that can't be used is reported in kubelet's words`() async {
+    let pod: PodManifest = pod(
+      """
+      'volumes':[{'name':'v','persistentVolumeClaim':{'claimName':'c'}}],'containers':[{'volumeMounts':[{'name':'v'}]}]
+      """)
+    var message: String = ""
+    do { try await PodVolumes(paths: paths, api: api).prepare(pod) } catch { message = "\(error)" }
+    #expect(message == "Unable to attach or mount volumes: volume \"v\": persistentvolumeclaim \"c\" not found")
+  }
+
+  @Test func `the annotations say where the pod comes from`() {
+    var pod: Value = ["metadata": ["creationTimestamp": "2026-01-02T03:04:05Z"]]
+    let lines: [Substring] = (PodFields.value("metadata.annotations", of: pod) ?? "").split(separator: "\n")
+    #expect(lines.first?.hasPrefix("kubernetes.io/config.seen=\"2026-01-02T03:04:05") == true)
+    #expect(lines.last == "kubernetes.io/config.source=\"api\"")
+    pod["metadata"]["annotations"] = ["kubernetes.io/config.source": "file"]
+    #expect(PodFields.value("metadata.annotations['kubernetes.io/config.source']", of: pod) == "file")
+  }
+
+  @Test func `a pod's limit is no default if it is zero, or for huge pages`() throws {
+    let pod: PodManifest = pod("'resources':{'limits':{'hugepages-2Mi':'4Mi','cpu':'0'}}")
+    func limit(_ name: String) throws -> String {
+      try ContainerPreparation.resourceField(
+        ["resource": Value("limits." + name)], pod, [:], ResourceReservation(), directory: folder.path)
+    }
+    #expect(try limit("hugepages-2Mi") == "0")
+    #expect(try limit("cpu") != "0")
   }
 
   @Test func `a hostPath without a type is created for each start, unless the sandbox shares it`() async throws {

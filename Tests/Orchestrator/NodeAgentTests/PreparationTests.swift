@@ -188,8 +188,9 @@ import VolumeMounts
   @Test func `a slow change of the group is reported while it lasts`() async throws {
     let warned: DispatchSemaphore = DispatchSemaphore(value: 0)
     let wasWarned: Bool = try await VolumeGroup.warningIfSlow(
-      volume: "data", after: .milliseconds(1), warn: { if $0.contains("\"data\"") { warned.signal() } },
-      { warned.wait(timeout: .now() + 20) == .success })
+      volume: "data", after: .milliseconds(1), every: .milliseconds(1),
+      warn: { if $0.contains("\"data\"") { warned.signal() } },
+      { (0..<2).allSatisfy { _ in warned.wait(timeout: .now() + 20) == .success } })
     #expect(wasWarned)
   }
 

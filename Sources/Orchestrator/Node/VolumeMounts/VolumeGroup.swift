@@ -21,17 +21,21 @@ public struct VolumeGroup: Sendable {
   /// kubelet's reason for the event that ``own(_:isInUse:)`` asks for.
   public static let inUseReason: String = "AlreadyMountedVolume"
 
-  /// kubelet's reason for the event that ``warningIfSlow(volume:after:warn:_:)`` asks for.
+  /// kubelet's reason for the event that ``warningIfSlow(volume:after:every:warn:_:)`` asks for.
   public static let slowReason: String = "VolumePermissionChangeInProgress"
 
   /// Runs `work` on a thread. Millions of files take minutes, so `warn` gets the reason why the pod waits.
   public static func warningIfSlow<Outcome: Sendable>(
-    volume: String, after delay: Duration = .seconds(30), warn: @escaping @Sendable (String) -> Void,
+    volume: String, after delay: Duration = .seconds(30), every interval: Duration = .seconds(60),
+    warn: @escaping @Sendable (String) -> Void,
     _ work: @escaping @Sendable () throws -> Outcome
   ) async throws -> Outcome {
     let reporter: Task<Void, any Error> = Task {
       try await Task.pause(for: delay)
-      warn("fsGroup is still being applied to volume \"\(volume)\"; consider fsGroupChangePolicy: OnRootMismatch")
+      while !Task.isCancelled {
+        warn("fsGroup is still being applied to volume \"\(volume)\"; consider fsGroupChangePolicy: OnRootMismatch")
+        try await Task.pause(for: interval)
+      }
     }
     defer { reporter.cancel() }
     return try await Disk.onThread(work)

@@ -7,13 +7,16 @@ import PluginRPC
 extension VolumeManager {
   /// Reports a larger capacity of a `local` directory or raw device in its claim.
   ///
-  /// - Parameter isNew: whether the pod is only now getting the volume.
-  public func confirmSize(of persistentVolume: Value, pod: Value, volume: Value, isNew: Bool) async {
+  /// - Parameters:
+  ///   - isNew: whether the pod is only now getting the volume.
+  ///   - checksVolume: whether to read the PersistentVolume even if its claim asks for nothing.
+  public func confirmSize(of persistentVolume: Value, pod: Value, volume: Value, isNew: Bool, checksVolume: Bool) async
+  {
     guard let request = MountRequest(pod: pod, volume: volume, persistentVolume: persistentVolume, isDevice: true)
     else { return }
     let mount: Mount = Mount(MountRecord(request, root: root))
     (mount.isStandIn, mount.pod, mount.record.isReady) = (true, pod, !isNew)
-    await expand(mount, request, checksVolume: isNew)
+    await expand(mount, request, checksVolume: checksVolume)
   }
 
   /// A failure is an event: the pod can use the volume at its old size.

@@ -218,7 +218,11 @@ public actor VolumeManager {
           // After a restart the driver may not have registered yet. Don't warn, because the pod doesn't need it now.
           guard (try? driver(of: mount)) != nil else { throw CancellationError() }
           await expand(mount, request, checksVolume: isDue)
-          if isDue { try await republish(mount, request) }
+          do { if isDue { try await republish(mount, request) } } catch {
+            // The pod still uses the volume, and may fill it.
+            measure(mount)
+            throw error
+          }
         }
         if isDue {
           refreshed = .now

@@ -175,7 +175,7 @@ class CSIVolumes(NodeCase):
             self.wait_until_released(node)
 
     def test_an_inline_volume_is_republished_with_tokens(self):
-        node = self.install(self.node(), "stage group writers", volumeLifecycleModes=["Ephemeral"], requiresRepublish=True,
+        node = self.install(self.node(), "stage stats group writers", volumeLifecycleModes=["Ephemeral"], requiresRepublish=True,
                             tokenRequests=[{"audience": "vault"}, {"audience": "", "expirationSeconds": 600}])
         source = {"driver": self.driver, "fsType": "xfs", "nodePublishSecretRef": {"name": self.secret("own")["name"]}}
         self.start_writer("inline", node, [{"name": "data", "csi": source}], securityContext={"fsGroup": 2000})
@@ -191,7 +191,9 @@ class CSIVolumes(NodeCase):
         self.assertEqual(self.exec("inline", "stat -c %g /data"), "0\n")
         self.start_writer("persistent", node, self.claim("disk"))
         self.wait_for_event("persistent", "FailedMount", f'volume mode "Persistent" not supported by driver {self.driver}')
-        wait_until("it is published again", lambda: len(self.array.calls("NodePublishVolume")) > 1)
+        with self.array.fault("NodePublishVolume", call["id"], "UNAVAILABLE"):
+            wait_until("it is published again", lambda: len(self.array.calls("NodePublishVolume")) > 1)
+            wait_until("it is measured although that fails", lambda: len(self.array.calls("NodeGetVolumeStats")) > 1)
         again = self.array.calls("NodePublishVolume")[1]
         self.assertEqual(json.loads(again["context"]["csi.storage.k8s.io/serviceAccount.tokens"]), tokens)
         self.delete_pod("inline")

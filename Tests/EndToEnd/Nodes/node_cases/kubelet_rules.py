@@ -66,6 +66,19 @@ class KubeletRules(NodeCase):
         wait_until("the folder is updated", lambda: self.exec("app", "cat /conf/outer") == "changed", 180)
         self.assertEqual(self.exec("app", "cat /conf/old /conf/new"), "secretsecret")
 
+    @only("embedded", "containerd")
+    def test_a_mount_among_the_keys_of_a_subdirectory_survives_an_update(self):
+        self.api.apply(manifest("ConfigMap", "outer", self.namespace, data={"key": "old"}))
+        mounts = [{"name": "outer", "mountPath": "/conf"}, {"name": "inner", "mountPath": "/conf/sub/inner"}]
+        outer = {"name": "outer", "items": [{"key": "key", "path": "sub/key"}]}
+        self.create_pod("app", self.node(), container(volumeMounts=mounts),
+                        volumes=[{"name": "outer", "configMap": outer}, {"name": "inner", "emptyDir": {}}])
+        self.wait_for_pod("app")
+        self.exec("app", "touch /conf/sub/inner/file")
+        self.api.patch("ConfigMap", "outer", {"data": {"key": "new"}}, self.namespace)
+        wait_until("the folder is updated", lambda: self.exec("app", "cat /conf/sub/key") == "new", 180)
+        self.assertEqual(self.exec("app", "ls /conf/sub/inner"), "file\n")
+
     def test_thousands_of_variables_come_from_one_secret(self):
         self.api.apply(manifest("Secret", "big", self.namespace, stringData={"key": "value"}))
         env = [{"name": f"V{number}", "valueFrom": {"secretKeyRef": {"name": "big", "key": "key"}}} for number in range(5000)]
@@ -90,6 +103,27 @@ class KubeletRules(NodeCase):
         self.api.patch("Node", node.name, {"metadata": {"labels": {self.namespace: node.name}}})
         self.wait_for_pod("app")
         self.assertIn("4321", self.exec("app", "id -G").split())
+
+    def test_a_restarted_container_keeps_a_local_volume_that_the_host_has_unmounted(self):
+        folder = f"/var/lib/{self.namespace}"
+        self.node().sh(f"mkdir {folder}; mount -t tmpfs tmpfs {folder}; echo disk >{folder}/file")
+        script = "[ -e /data/stop ] && exec cat /data/file; until [ -e /data/stop ]; do sleep 0.1; done; exit 1"
+        self.create_pod("app", self.node(), container(script, volumeMounts=DATA), volumes=self.local_claim(folder), restartPolicy="OnFailure")
+        self.wait_for_pod("app")
+        self.node().sh(f"umount {folder}")
+        self.exec("app", "touch /data/stop", check=False)
+        self.wait_for_pod("app", lambda pod: pod["status"]["phase"] == "Succeeded")
+        self.assertEqual(self.log("app").strip(), "disk")
+        self.delete_pod("app")
+
+    def test_a_running_pods_local_directory_follows_its_volumes_capacity(self):
+        self.node().sh(f"mkdir -p /var/lib/{self.namespace}")
+        self.create_pod("app", self.node(), container(volumeMounts=DATA), volumes=self.local_claim(f"/var/lib/{self.namespace}"))
+        self.wait_for_pod("app")
+        self.api.patch("PersistentVolume", self.namespace, {"spec": {"capacity": {"storage": "2Gi"}}})
+        wait_until("the claim has grown",
+                   lambda: self.api.get("PersistentVolumeClaim", "data", self.namespace)["status"]["capacity"] == {"storage": "2Gi"}, 180)
+        self.delete_pod("app")
 
     def test_a_read_only_claim_reports_that_it_cannot_grow(self):
         self.api.apply(manifest("StorageClass", self.namespace, provisioner="kubernetes.io/no-provisioner", allowVolumeExpansion=True))

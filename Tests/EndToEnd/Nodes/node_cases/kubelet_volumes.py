@@ -44,6 +44,7 @@ WITHOUT_GROUP = {
     "a new subPath gets the volume's mode": (reading(f"{MODES} /v", "empty", subPath="new/folder"), "777"),
     "a relative mountPath begins at the root": (reading("cat /here/a", "map", path="here"), "1"),
     "a mount replaces the hosts file": (reading("cat /etc/hosts", "map", path="/etc/hosts", subPath="a"), "1"),
+    "memory allows setuid programs and devices": (reading("awk '$2 == \"/v\" { print ($4 ~ /nosuid|nodev/) }' /proc/mounts", "memory"), "0"),
     "a program in an emptyDir can be run": (reading("cp /bin/busybox /v/echo; /v/echo ran", "memory"), "ran"),
 }
 OWNERS = "stat -Lc %a:%g"
@@ -108,6 +109,18 @@ class KubeletVolumes(NodeCase):
         linker = reading("ln -s /etc /v/out", "data") | {"name": "link"}
         self.create_pod("app", self.node(), reading("true", "data", subPath="out"), initContainers=[linker], volumes=[{"name": "data", "emptyDir": {}}])
         self.wait_for_pod("app", lambda pod: pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError")
+
+    def test_a_sub_path_that_cannot_be_had_is_a_configuration_error(self):
+        folder = f"/run/{self.namespace}"
+        self.node().sh(f"mkdir {folder}; mount -t tmpfs -o ro tmpfs {folder}")
+        self.addCleanup(self.node().sh, f"umount -l {folder}")
+        linker = reading("ln -s .. /v/part", "data") | {"name": "link"}
+        specs = {"memory": {"initContainers": [linker], "volumes": [{"name": "data", **VOLUMES["memory"]}]},
+                 "read-only": {"volumes": [{"name": "data", "hostPath": {"path": folder}}]}}
+        for name, spec in specs.items():
+            self.create_pod(name, self.node(), reading("true", "data", subPath="part"), **spec)
+        for name in specs:
+            self.wait_for_pod(name, lambda pod: pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CreateContainerConfigError")
 
     def test_updates_reach_folders_but_neither_sub_paths_nor_variables(self):
         mounts = [{"name": name, "mountPath": "/" + name} for name in ("map", "absent", "secret", "fields")]

@@ -18,14 +18,14 @@ enum CRIMounts {
     let options =
       "mode=\(String(info.st_mode & 0o7777 | 0o1000, radix: 8)),gid=\(info.st_gid)"
       + (volume.sizeBytes.map { ",size=\($0)" } ?? "")
-    let flags = CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV
     if let size = volume.hugePageBytes {
+      let flags = CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV
       try SystemError.check(
         clinux_mount("nodev", volume.path, "hugetlbfs", flags, options + ",pagesize=\(size)"), "mount", volume.path)
       return
     }
-    if clinux_mount("tmpfs", volume.path, "tmpfs", flags, options + ",noswap") == 0 { return }
-    try SystemError.check(clinux_mount("tmpfs", volume.path, "tmpfs", flags, options), "mount", volume.path)
+    if clinux_mount("tmpfs", volume.path, "tmpfs", 0, options + ",noswap") == 0 { return }
+    try SystemError.check(clinux_mount("tmpfs", volume.path, "tmpfs", 0, options), "mount", volume.path)
   }
 
   /// A container's mounts as plain binds, with its hosts file and its termination log.

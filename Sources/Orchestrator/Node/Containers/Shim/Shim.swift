@@ -174,7 +174,7 @@ public struct Shim: ~Copyable {
         "shm", memory, "tmpfs", CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV | CLINUX_MOUNT_NOEXEC,
         "mode=1777,size=67108864"), "mount", memory)
     try Disk.makeDirectories(SandboxFiles.memory(directory), mode: 0o700)
-    try mountMemory(at: SandboxFiles.memory(directory), "mode=700")
+    try mountMemory(at: SandboxFiles.memory(directory), "mode=700", flags: CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV)
     for volume in record.memoryVolumes {
       // It looks like the directory that it covers, which was made for the pod's group; but sticky, as kubelet's.
       var info = stat()
@@ -188,13 +188,13 @@ public struct Shim: ~Copyable {
           clinux_mount("nodev", volume.path, "hugetlbfs", flags, options + ",pagesize=\(size)"), "mount", volume.path)
         continue
       }
-      try mountMemory(at: volume.path, options)
+      // Like an emptyDir on disk, it may hold the root file systems of nested containers, with their setuid programs.
+      try mountMemory(at: volume.path, options, flags: 0)
     }
   }
 
   /// Mounts a tmpfs, which stays out of the swap where the kernel can do that (Linux 6.4).
-  private static func mountMemory(at path: String, _ options: String) throws(SystemError) {
-    let flags = CLINUX_MOUNT_NOSUID | CLINUX_MOUNT_NODEV
+  private static func mountMemory(at path: String, _ options: String, flags: UInt) throws(SystemError) {
     if clinux_mount("tmpfs", path, "tmpfs", flags, options + ",noswap") == 0 { return }
     try SystemError.check(clinux_mount("tmpfs", path, "tmpfs", flags, options), "mount", path)
   }

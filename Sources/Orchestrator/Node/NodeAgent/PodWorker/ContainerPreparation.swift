@@ -4,6 +4,7 @@ import Images
 import KubeAPI
 import Linux
 import Primitives
+import Synchronization
 
 /// Turns a container of a pod's manifest into what the runtime needs.
 struct ContainerPreparation: Sendable {
@@ -12,6 +13,7 @@ struct ContainerPreparation: Sendable {
   var reservation: ResourceReservation = ResourceReservation()
   /// As in ``PodVolumes``.
   var pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
+  var localEntries: PodVolumes.LocalEntries = PodVolumes.LocalEntries()
   let objects: PodObjects = PodObjects()
 
   /// - Throws: ``PreparationError`` for what the pod's author must mend (`CreateContainerConfigError`).
@@ -173,9 +175,10 @@ struct ContainerPreparation: Sendable {
     }
     let name = String(parts[1])
     var quantity = own["resources"][String(parts[0])][name].quantity ?? Quantity.zero
-    if parts[0] == "limits", quantity.isZero {
-      quantity =
-        pod.object["spec"]["resources"]["limits"][name].quantity ?? reservation.allocatable(name, directory: directory)
+    // As under a kubelet, a limit for huge pages has no default.
+    if parts[0] == "limits", quantity.isZero, !name.hasPrefix("hugepages-") {
+      quantity = pod.object["spec"]["resources"]["limits"][name].quantity ?? .zero
+      if quantity.isZero { quantity = reservation.allocatable(name, directory: directory) }
     }
     let divisor = reference["divisor"].quantity ?? Quantity.zero
     let unit = divisor.isZero ? Quantity(1) : divisor
@@ -235,7 +238,7 @@ struct ContainerPreparation: Sendable {
       let target = mount["mountPath"].string ?? ""
       guard !target.isEmpty else { throw PreparationError("the volumeMount of volume \"\(name)\" has no mountPath") }
       guard !target.utf8.contains(0) else { throw PreparationError("mountPath \(quoted(target)) contains a NUL") }
-      guard var source = path(of: volume, pod) else {
+      guard var source = heldPath(of: name, pod) ?? path(of: volume, pod) else {
         throw PreparationError("volume \"\(name)\" no longer exists")
       }
       // Not sooner, because an init container may create a file there; and each time, because it may have been removed.
@@ -247,7 +250,11 @@ struct ContainerPreparation: Sendable {
       let subPath =
         try mount["subPathExpr"].string.map { try Self.expandPath($0, environment) } ?? mount["subPath"].string
       var part = ""
-      if let subPath, !subPath.isEmpty { (source, part) = try Self.resolve(subPath, in: source) }
+      if let subPath, !subPath.isEmpty {
+        let inMemory: String? = volume["emptyDir"]["medium"].isEmpty ? nil : pathInSandbox(pod.uid, source)
+        (source, part) = try Self.resolve(subPath, in: source)
+        if let inMemory { try Self.checkLinks(of: subPath, in: inMemory) }
+      }
       let options = try PodVolumes.mountOptions(of: paths.volume(pod.uid, name))
       let isPublished: Bool = ["configMap", "secret", "projected", "downwardAPI"].contains(where: volume.has)
       if isPublished { published.insert(source) }
@@ -294,6 +301,16 @@ struct ContainerPreparation: Sendable {
     return PodVolumes.isLinked(volume) ? Disk.target(ofLink: path) : path
   }
 
+  /// Where a `local` volume still is after the host has unmounted it. Its own path would give a restarted database the
+  /// empty directory under the mount point.
+  private func heldPath(of name: String, _ pod: PodManifest) -> String? {
+    guard let entry: KubeletPodFolder.Entry = localEntries.byVolume.withLock({ $0[name] }),
+      let place: String = paths.kubeletFolder(pod.uid)?.heldPlace(of: entry)
+    else { return nil }
+    // A sandbox to which the node's mounts don't propagate has missed the unmount too.
+    return Disk.isSameFile(place, pathInSandbox(pod.uid, place) ?? place) ? place : nil
+  }
+
   /// The volumes in which containers may mount what the node is to see. Those in memory are the pod's alone.
   func sharedPaths(_ pod: PodManifest) -> [String] {
     let spec = pod.object["spec"]
@@ -314,7 +331,7 @@ struct ContainerPreparation: Sendable {
   }
 
   /// The part of a volume that a subPath names. Links on the way must stay in the volume and lead somewhere. What isn't
-  /// there yet, or lies in memory, only the sandbox can see to (``VolumePart``).
+  /// there yet is created by ``VolumePart``, which also confines links that appear later.
   static func resolve(_ subPath: String, in volume: String) throws -> (volume: String, part: String) {
     guard !subPath.isAbsolutePath, !subPath.mayClimbPath else {
       throw PreparationError("subPath \"\(subPath)\" must not be absolute, or contain '..'")
@@ -324,13 +341,45 @@ struct ContainerPreparation: Sendable {
     for name in subPath.pathSegments {
       let next = "\(reached)/\(name)"
       let real = Disk.realPath(next)
-      if real == nil, Disk.kind(next) == nil { return (root, subPath) }
+      if real == nil, Disk.kind(next) == nil {
+        guard Disk.kind(reached) == .directory, access(reached, W_OK) == 0 || errno != EROFS else {
+          throw PreparationError(
+            "subPath \"\(subPath)\" is missing, and can't be created in a file or a read-only volume")
+        }
+        return (root, subPath)
+      }
       guard let real, real.relativePath(in: root) != nil else {
         throw PreparationError("subPath \"\(subPath)\" escapes its volume")
       }
       reached = real
     }
     return (root, reached.relativePath(in: root) ?? "")
+  }
+
+  /// Checks the links of a subPath in a volume that only the sandbox has. They are followed by hand, because `realpath`
+  /// would leave the sandbox's mount namespace.
+  static func checkLinks(of subPath: String, in volume: String) throws {
+    let refusal: PreparationError = PreparationError("subPath \"\(subPath)\" escapes its volume")
+    var (reached, pending): ([String], [String]) = ([], subPath.pathSegments.reversed())
+    // The pending names from this index on come from links, so they must exist.
+    var firstLinked: Int = pending.count
+    // The bound is the kernel's.
+    var linksLeft: Int = 40
+    while let name: String = pending.popLast() {
+      let place: String = ([volume] + reached + [name]).joined(separator: "/")
+      if name == ".." {
+        guard reached.popLast() != nil else { throw refusal }
+      } else if let target: String = Disk.target(ofLink: place) {
+        guard !target.isAbsolutePath, linksLeft > 0 else { throw refusal }
+        (firstLinked, linksLeft) = (min(firstLinked, pending.count), linksLeft - 1)
+        pending += target.pathSegments.reversed()
+      } else if Disk.kind(place) == nil {
+        guard pending.count < firstLinked else { throw refusal }
+        return
+      } else if name != "." {
+        reached.append(name)
+      }
+    }
   }
 
   // MARK: Limits and privileges

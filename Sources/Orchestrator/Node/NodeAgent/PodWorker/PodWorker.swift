@@ -135,7 +135,7 @@ actor PodWorker {
     }
     preparation = ContainerPreparation(
       paths: environment.paths, api: environment.api, reservation: environment.reservation,
-      pathInSandbox: volumes.pathInSandbox)
+      pathInSandbox: volumes.pathInSandbox, localEntries: volumes.localEntries)
     handlers = HandlerRunner(runtime: environment.runtime, version: environment.version)
     // Signals say only "look again": one that waits is as good as many.
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))

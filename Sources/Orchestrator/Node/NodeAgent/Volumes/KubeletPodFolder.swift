@@ -6,8 +6,8 @@ import Linux
 /// A pod's folder in the kubelet directory, where backup agents read its volumes: `pods/UID/volumes/PLUGIN/NAME`.
 ///
 /// The volumes stay where they are, and appear here as bind mounts, since a symlink would dangle in the backup agent's
-/// container. No container depends on these mounts, so they can be added to a running pod. `VolumeManager` adds its own
-/// mounts beside them.
+/// container. Containers use these mounts only in the case of ``heldPlace(of:)``, so they can be added to a running
+/// pod. `VolumeManager` adds its own mounts beside them.
 struct KubeletPodFolder: Sendable {
   enum Kind: String, CaseIterable {
     case emptyDir = "volumes/kubernetes.io~empty-dir"
@@ -28,9 +28,23 @@ struct KubeletPodFolder: Sendable {
 
   let path: String
 
+  private func place(of entry: Entry) -> String { "\(path)/\(entry.kind.rawValue)/\(entry.name)" }
+
+  /// The bind mount of a `local` volume whose own path now leads elsewhere, as after its disk was unmounted. Blocks.
+  func heldPlace(of entry: Entry) -> String? {
+    let place: String = place(of: entry)
+    guard entry.kind == .local, let source: String = entry.source, !Disk.isSameFile(source, place),
+      MountTable.isMountPoint(place)
+    else { return nil }
+    // A deleted directory has no data left, and can't be mounted again.
+    var info: stat = stat()
+    return stat(place, &info) == 0 && info.st_nlink == 0 ? nil : place
+  }
+
   /// Does nothing for an entry that is there already. Blocks.
   func add(_ entry: Entry) throws(SystemError) {
-    let place: String = "\(path)/\(entry.kind.rawValue)/\(entry.name)"
+    if heldPlace(of: entry) != nil { return }
+    let place: String = place(of: entry)
     try Disk.makeDirectories(entry.kind == .device ? "\(path)/\(entry.kind.rawValue)" : place, mode: 0o750)
     guard let source = entry.source, simulatedHost == nil, !Disk.isSameFile(source, place) else { return }
     if entry.kind == .device {
@@ -65,6 +79,11 @@ extension PodPaths {
   /// Records the folder for a clean-up that doesn't know `--root-dir`.
   private func kubeletLink(_ uid: String) -> String { pod(uid) + "/kubelet-folder" }
 
+  /// Nil before the folder has been created.
+  func kubeletFolder(_ uid: String) -> KubeletPodFolder? {
+    Disk.target(ofLink: kubeletLink(uid)).map { KubeletPodFolder(path: $0) }
+  }
+
   /// Nil for a node without a kubelet directory.
   func makeKubeletFolder(_ uid: String) throws(SystemError) -> KubeletPodFolder? {
     guard let path = kubelet.map({ "\($0.path)/pods/\(uid)" }) else { return nil }
@@ -78,8 +97,8 @@ extension PodPaths {
   }
 
   func removeKubeletFolder(_ uid: String) throws(SystemError) {
-    guard let path = Disk.target(ofLink: kubeletLink(uid)) else { return }
-    try KubeletPodFolder(path: path).remove()
+    guard let folder: KubeletPodFolder = kubeletFolder(uid) else { return }
+    try folder.remove()
     unlink(kubeletLink(uid))
   }
 }

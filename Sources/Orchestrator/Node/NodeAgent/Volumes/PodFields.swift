@@ -5,7 +5,13 @@ import KubeAPI
 enum PodFields {
   /// The text of a field; nil for paths that the downward API doesn't have.
   static func value(_ path: String, of pod: Value) -> String? {
-    let metadata = pod["metadata"]
+    var metadata: Value = pod["metadata"]
+    // A kubelet adds these to its own copy of a pod; a static pod has them already. The creation time, unlike the time
+    // at which the agent first saw the pod, causes no update of the volume when the agent restarts.
+    if let created: Timestamp = metadata["creationTimestamp"].timestamp {
+      metadata["annotations"].setDefault("kubernetes.io/config.source", to: "api")
+      metadata["annotations"].setDefault("kubernetes.io/config.seen", to: Value(created.nanosecondText))
+    }
     switch path {
     case "metadata.name": return metadata["name"].string ?? ""
     case "metadata.namespace": return metadata["namespace"].string ?? ""

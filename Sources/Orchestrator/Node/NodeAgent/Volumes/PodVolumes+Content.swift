@@ -17,10 +17,7 @@ extension PodVolumes {
     var bytes = 0
     /// A part could not be had and was left out.
     var isIncomplete = false
-    /// The names at the top of the volume that get no link: see ``PodVolumes/coveredNames(in:_:)``.
-    var coveredNames: Set<String> = []
-    /// The files and directories at the top of the volume.
-    var topNames: Set<String> { Set(byPath.keys.compactMap(\.pathSegments.first)) }
+    var nested: NestedMounts = NestedMounts()
 
     mutating func add(
       _ path: String, _ content: [UInt8], _ mode: mode_t, owner: UInt32? = nil

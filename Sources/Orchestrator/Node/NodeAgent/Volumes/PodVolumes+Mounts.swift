@@ -19,6 +19,13 @@ extension PodVolumes {
     }
   }
 
+  /// A claim leads to no volume that the pod can use. The first words are kubelet's, which clients match.
+  struct UnusableClaim: Error, CustomStringConvertible {
+    let volume: String
+    let reason: String
+    var description: String { "Unable to attach or mount volumes: volume \"\(volume)\": \(reason)" }
+  }
+
   static func isLinked(_ volume: Value) -> Bool {
     ["persistentVolumeClaim", "ephemeral", "csi", "nfs"].contains { volume.has($0) }
   }

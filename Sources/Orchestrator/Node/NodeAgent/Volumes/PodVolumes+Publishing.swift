@@ -39,51 +39,43 @@ extension PodVolumes {
       if let before, before.hasPrefix(".."), before.parentPath == nil { try? Disk.removeTree("\(volume)/\(before)") }
     }
     // The names come after the switch, so that no reader finds a link that leads nowhere.
-    let (names, shown): (Set<String>, Set<String>) = (files.topNames, Self.publishedNames(in: volume))
-    for name in shown.subtracting(names) { unlink("\(volume)/\(name)") }
-    for name in names.subtracting(shown).subtracting(files.coveredNames) {
-      guard symlink("..data/\(name)", "\(volume)/\(name)") == 0 || errno == EEXIST else {
-        throw SystemError("link", name)
+    let (wanted, shown): (Set<String>, Set<String>) = Self.links(of: files, in: volume)
+    for path in shown.subtracting(wanted) { unlink("\(volume)/\(path)") }
+    for path in wanted.subtracting(shown).subtracting(files.nested.covered) {
+      if let folder: String = path.parentPath { try Disk.makeDirectories("\(volume)/\(folder)", mode: 0o755) }
+      guard symlink(Self.linkTarget(path), "\(volume)/\(path)") == 0 || errno == EEXIST else {
+        throw SystemError("link", path)
       }
     }
   }
 
-  /// The names at the top of a volume that no container sees, because each has another mount there.
+  private static func linkTarget(_ path: String) -> String {
+    String(repeating: "../", count: path.pathSegments.count - 1) + "..data/" + path
+  }
+
+  /// The paths that are to be links through `..data`, and those that are.
   ///
-  /// They must not be links. The runtime would follow a link and mount into the current version's directory, so the
-  /// next update would remove that mount; and it can't mount a directory on a file.
-  static func coveredNames(in volume: String, _ pod: PodManifest) -> Set<String> {
-    func names(_ path: Value) -> [String] { (path.string ?? "").pathSegments.filter { $0 != "." } }
-    var covered: Set<String>?
-    var needed: Set<String> = []
-    for mounts in pod.volumeMounts {
-      let targets: [[String]] = mounts.map { names($0["mountPath"]) }
-      for (mount, target) in zip(mounts, targets) where mount["name"].string == volume {
-        // Any name may come of the expression.
-        if mount.has("subPathExpr") { return [] }
-        if let first: String = names(mount["subPath"]).first {
-          needed.insert(first)
-          continue
-        }
-        let inner: [String] = targets.filter { Array($0.dropLast()) == target }.compactMap(\.last)
-        covered = covered?.intersection(inner) ?? Set(inner)
-      }
-    }
-    return (covered ?? []).subtracting(needed)
-  }
-
   /// The volume's other entries are mount points, and directories made for a `subPath`. They stay, even if they hide a
   /// key: removing one would unmount a container's file.
-  private static func publishedNames(in volume: String) -> Set<String> {
-    Set(Disk.names(in: volume).filter { Disk.target(ofLink: "\(volume)/\($0)") == "..data/\($0)" })
+  private static func links(of files: Files, in volume: String) -> (wanted: Set<String>, shown: Set<String>) {
+    // A link from an earlier release stays, because a running container's mount may lie behind it.
+    let folders: Set<String> = files.nested.folders.filter { Disk.kind("\(volume)/\($0)") != .link }
+    let wanted: [String] = files.byPath.keys.compactMap { path -> String? in
+      let names: [String] = path.pathSegments
+      return names.indices.map { names[...$0].joined(separator: "/") }.first { !folders.contains($0) }
+    }
+    let entries: [String] =
+      Disk.names(in: volume)
+      + folders.flatMap { folder in Disk.names(in: "\(volume)/\(folder)").map { "\(folder)/\($0)" } }
+    return (Set(wanted), Set(entries.filter { Disk.target(ofLink: "\(volume)/\($0)") == linkTarget($0) }))
   }
 
   /// Whether a volume already has exactly this content.
   private func isShown(_ files: Files, by volume: String) -> Bool {
     guard Disk.kind(volume + "/..data") != nil else { return false }
-    let shown = Self.publishedNames(in: volume)
-    guard shown.isSubset(of: files.topNames),
-      files.topNames.subtracting(files.coveredNames).isSubset(of: Disk.names(in: volume))
+    let (wanted, shown): (Set<String>, Set<String>) = Self.links(of: files, in: volume)
+    guard shown.isSubset(of: wanted),
+      wanted.subtracting(files.nested.covered).allSatisfy({ Disk.kind("\(volume)/\($0)") != nil })
     else { return false }
     return Self.count(volume + "/..data/") == files.byPath.count
       && files.byPath.allSatisfy { path, file in

@@ -10,6 +10,8 @@ extension PodVolumes {
   /// The PersistentVolumes, by the names of the pod's volumes.
   final class ResizableVolumes: Sendable {
     fileprivate let byVolume: Mutex<[String: Value]> = Mutex([:])
+    /// When the PersistentVolumes were last read without a request in their claims.
+    fileprivate let lastRead: Mutex<MonotonicTime?> = Mutex(nil)
 
     var isEmpty: Bool { byVolume.withLock { $0.isEmpty } }
   }
@@ -19,12 +21,16 @@ extension PodVolumes {
     let provisioner: String? = volume["metadata"]["annotations"][LocalVolumes.provisionedKey].string
     guard let mounts, provisioner != StorageClassView.localProvisioner else { return }
     let isNew: Bool = resizable.byVolume.withLock { $0.updateValue(volume, forKey: name) == nil }
-    await mounts.confirmSize(of: volume, pod: pod.object, volume: pod.volume(name), isNew: isNew)
+    await mounts.confirmSize(of: volume, pod: pod.object, volume: pod.volume(name), isNew: isNew, checksVolume: isNew)
   }
 
   func confirmSizes(_ pod: PodManifest) async {
+    let now: MonotonicTime = .now
+    let isDue: Bool = resizable.lastRead.withLock { $0 }.map { now - $0 >= Limits.capacityCheck } ?? true
+    if isDue { resizable.lastRead.withLock { $0 = now } }
     for (name, volume) in resizable.byVolume.withLock({ $0 }).sorted(by: { $0.key < $1.key }) {
-      await mounts?.confirmSize(of: volume, pod: pod.object, volume: pod.volume(name), isNew: false)
+      await mounts?.confirmSize(
+        of: volume, pod: pod.object, volume: pod.volume(name), isNew: false, checksVolume: isDue)
     }
   }
 }

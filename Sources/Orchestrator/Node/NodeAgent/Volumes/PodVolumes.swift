@@ -48,6 +48,8 @@ struct PodVolumes: Sendable {
     static let contentBytes = 16 << 20
     /// How long after a volume could not be brought up to date the next try comes; kubelet's time.
     static let retry: Duration = .seconds(60)
+    /// The interval between reads of a `local` PersistentVolume, whose owner may raise its capacity.
+    static let capacityCheck: Duration = .seconds(60)
   }
 
   /// Directories in memory that the sandbox mounts. What lies there counts as the containers' memory, so none
@@ -137,7 +139,7 @@ struct PodVolumes: Sendable {
         try await prepare(pod, name, source.key, source.value, mounted)
       } catch is MountPending {
         isPending = true
-      } catch let error as WrongNode {
+      } catch let error where error is WrongNode || error is UnusableClaim {
         failures.append(PreparationError("\(error)"))
       } catch let error where !Task.isCancelled {
         failures.append(PreparationError("MountVolume.SetUp failed for volume \"\(name)\" ", cause: error))
@@ -168,11 +170,7 @@ struct PodVolumes: Sendable {
       }
       try await hostPath(source, createsUntyped: isShared)
     case "persistentVolumeClaim", "ephemeral":
-      let claim = PodView(pod.object).claims.first { $0.volume == name }?.claim ?? ""
-      let volume = try await api.volume(ofClaim: claim, for: pod)
-      if let problem = Self.problem(withMode: volume["spec"]["volumeMode"].string, of: name, pod) {
-        throw PreparationError(problem)
-      }
+      let volume: Value = try await persistentVolume(for: name, pod)
       groups.note(volume, as: name)
       let link: String = paths.volume(pod.uid, name)
       let isNewDevice: Bool = volume["spec"]["volumeMode"] == "Block" && Disk.kind(link) == nil
@@ -184,7 +182,7 @@ struct PodVolumes: Sendable {
       api.announce(
         .init(isWarning: false, reason: "SuccessfulMountVolume", message: message, container: ""), about: pod)
     case "configMap", "secret", "downwardAPI", "projected":
-      var files: Files = Files(coveredNames: Self.coveredNames(in: name, pod))
+      var files: Files = Files(nested: NestedMounts(in: name, pod))
       let mode = source["defaultMode"].int.map { mode_t(truncatingIfNeeded: $0) & 0o777 } ?? 0o644
       let sources =
         kind == "projected"
@@ -203,6 +201,19 @@ struct PodVolumes: Sendable {
     default:
       if try await mount(name, of: pod, persistentVolume: .null, changed: mounted) { return }
       throw PreparationError("volumes of type \(kind) are not supported by this node")
+    }
+  }
+
+  private func persistentVolume(for name: String, _ pod: PodManifest) async throws -> Value {
+    do {
+      let claim: String = PodView(pod.object).claims.first { $0.volume == name }?.claim ?? ""
+      let volume: Value = try await api.volume(ofClaim: claim, for: pod)
+      if let problem = Self.problem(withMode: volume["spec"]["volumeMode"].string, of: name, pod) {
+        throw PreparationError(problem)
+      }
+      return volume
+    } catch let error as PreparationError {
+      throw UnusableClaim(volume: name, reason: "\(error)")
     }
   }
 
