@@ -37,7 +37,35 @@ import Testing
       definition("Pear", group: "bar.com", names: ["shortNames": ["f"]], versions: [version("v1")]),
       definition("Lemon", group: "bar.com", versions: [version("v1")]),
     ]
-    #expect(CustomResource.inDiscoveryOrder(definitions.map(CustomResource.resources)).map(\.kind.kind) == ["Lemon", "Pear", "Apple"])
+    #expect(
+      CustomResource.inDiscoveryOrder(definitions.map(CustomResource.resources)).map(\.kind.kind) == [
+        "Lemon", "Pear", "Apple",
+      ])
+  }
+
+  @Test func `discovery prefers a group's stable version, and orders groups and aggregated versions by priority`() {
+    var scheme: Scheme = .builtIn
+    let definitions: [Value] = [
+      definition("Apple", group: "fruit.com", versions: [version("v1alpha1")]),
+      definition("Pear", group: "fruit.com", versions: [version("v1")]),
+    ]
+    for resource in definitions.flatMap(CustomResource.resources(of:)) { scheme.register(resource) }
+    func other(_ group: Value, _ version: Value, _ groupPriority: Value, _ priority: Value) -> RegisteredVersion {
+      RegisteredVersion(spec: [
+        "group": group, "version": version, "groupPriorityMinimum": groupPriority, "versionPriority": priority,
+      ])
+    }
+    let discovery: Discovery = Discovery(
+      scheme,
+      others: [other("z.com", "v1", 10, 5), other("z.com", "v1beta1", 1_500, 9), other("a.com", "v1", 999, 1)])
+    let groups: [Value] = discovery.groupList["groups"].elements
+    #expect(groups.prefix(2).map { $0["name"] } == ["apiregistration.k8s.io", "apps"])
+    #expect(
+      groups.suffix(4).map { $0["preferredVersion"]["groupVersion"] }
+        == ["z.com/v1beta1", "fruit.com/v1", "a.com/v1", "metrics.k8s.io/v1beta1"])
+    #expect(discovery.group("autoscaling")?["preferredVersion"]["version"] == "v2")
+    let items: [Value] = discovery.aggregated(isCore: false)["items"].elements
+    #expect(items.map { $0["metadata"]["name"] } == groups.map { $0["name"] })
   }
 
   @Test("are served only if no other kind of their group has their names")
@@ -66,7 +94,8 @@ import Testing
         "NamesAccepted False ShortNamesConflict: [\"ap\" is already in use, \"a\" is already in use]",
         "Established False NotAccepted: not all names are accepted",
       ])
-    #expect(CustomResource.inDiscoveryOrder([apple, apricot].map(CustomResource.resources)).map(\.kind.kind) == ["Apple"])
+    #expect(
+      CustomResource.inDiscoveryOrder([apple, apricot].map(CustomResource.resources)).map(\.kind.kind) == ["Apple"])
     #expect(
       conditions(accepted("Apple", ["plural": "pommes"], besides: apple))[0]
         == "NamesAccepted False KindConflict: \"Apple\" is already in use")

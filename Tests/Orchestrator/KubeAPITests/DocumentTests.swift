@@ -84,6 +84,26 @@ import Testing
     #expect(discovery.group("nothing") == nil)
   }
 
+  @Test func `an aggregated server's resources replace the built-in ones, or are stale`() {
+    var other: RegisteredVersion = RegisteredVersion(spec: ["group": "metrics.k8s.io", "version": "v1beta1"])
+    func versions() -> Value {
+      Discovery(.builtIn, others: [other]).aggregated(isCore: false)["items"].elements.last?["versions"] ?? .null
+    }
+    #expect(versions() == [["version": "v1beta1", "freshness": "Stale"]])
+    other.resources = [
+      ["name": "disks/scale", "namespaced": true, "group": "autoscaling", "version": "v1", "kind": "Scale"],
+      ["name": "disks", "namespaced": true, "kind": "Disk", "verbs": ["get", 7], "shortNames": ["dk"]],
+      ["name": "jobs/rate", "kind": "Rate"], 5,
+    ]
+    let resources: Value = versions()[0]["resources"]
+    #expect(versions()[0]["freshness"] == "Current" && resources.elements.count == 2)
+    #expect(resources[0]["responseKind"] == ["group": "metrics.k8s.io", "version": "v1beta1", "kind": "Disk"])
+    #expect(resources[0]["verbs"] == ["get"] && resources[0]["shortNames"] == ["dk"])
+    #expect(resources[0]["subresources"][0]["responseKind"]["group"] == "autoscaling")
+    #expect(resources[1]["responseKind"]["kind"] == "" && resources[1]["scope"] == "Cluster")
+    #expect(resources[1]["subresources"][0]["subresource"] == "rate")
+  }
+
   @Test func discoveryTellsOfStoredForms() throws {
     func hash(_ group: String, _ version: String, _ name: Value) throws -> String? {
       let list = try #require(

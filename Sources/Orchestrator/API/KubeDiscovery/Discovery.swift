@@ -7,23 +7,20 @@ import KubeSchema
 /// legacy form is one document per group version. All are snapshots of a `Scheme`.
 public struct Discovery: Sendable {
   private let scheme: Scheme
-  /// The groups of the scheme, and those of other servers.
-  private let groups: [(name: String, versions: [GroupVersion])]
+  /// What aggregated servers serve. It replaces the scheme's resources of the same group version.
+  private let others: [RegisteredVersion]
 
-  /// - Parameter others: what other servers serve. Only the legacy form tells of them: the other one would have to list
-  ///   their resources.
-  public init(_ scheme: Scheme, others: [GroupVersion] = []) {
+  public init(_ scheme: Scheme, others: [RegisteredVersion] = []) {
     self.scheme = scheme
-    var groups = scheme.groups
-    for version in others {
-      if let index = groups.firstIndex(where: { $0.name == version.group }) {
-        if !groups[index].versions.contains(version) { groups[index].versions.append(version) }
-      } else {
-        groups.append((version.group, [version]))
-      }
-    }
-    self.groups = groups
+    self.others = others.filter { !$0.groupVersion.group.isEmpty }
   }
+
+  private var groups: [(name: String, versions: [GroupVersion])] {
+    let local: [GroupVersion] = scheme.groupVersions.filter { other($0) == nil }
+    return RegisteredVersion.groups(of: local.map { RegisteredVersion(local: $0) } + others)
+  }
+
+  private func other(_ version: GroupVersion) -> RegisteredVersion? { others.first { $0.groupVersion == version } }
 
   // MARK: Aggregated
 
@@ -31,7 +28,7 @@ public struct Discovery: Sendable {
   ///   - isCore: true for `/api`, false for `/apis`.
   ///   - version: of apidiscovery.k8s.io, `v2` or `v2beta1`, as the client accepted.
   public func aggregated(isCore: Bool, version: String = "v2") -> Value {
-    let groups = scheme.groups.filter { $0.name.isEmpty == isCore }
+    let groups = groups.filter { $0.name.isEmpty == isCore }
     return [
       "kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/\(version)",
       "metadata": [:],
@@ -39,17 +36,59 @@ public struct Discovery: Sendable {
         groups.map { group in
           [
             "metadata": group.name.isEmpty ? [:] : ["name": Value(group.name)],
-            "versions": .array(
-              group.versions.map { version in
-                [
-                  "version": Value(version.version),
-                  "resources": .array(scheme.resources(in: version).map(aggregated)),
-                  "freshness": "Current",
-                ]
-              }),
+            "versions": .array(group.versions.map { entry(of: $0) }),
           ]
         }),
     ]
+  }
+
+  private func entry(of version: GroupVersion) -> Value {
+    let name: Value = Value(version.version)
+    guard let other: RegisteredVersion = other(version) else {
+      return [
+        "version": name, "resources": .array(scheme.resources(in: version).map(aggregated)), "freshness": "Current",
+      ]
+    }
+    // A client then knows that its view is partial, and doesn't take the version's objects for deleted.
+    guard let listed: [Value] = other.resources else { return ["version": name, "freshness": "Stale"] }
+    return ["version": name, "resources": .array(nested(listed, in: version)), "freshness": "Current"]
+  }
+
+  /// Converts the entries of an APIResourceList, in which a subresource is named `pods/log`.
+  private func nested(_ listed: [Value], in version: GroupVersion) -> [Value] {
+    var resources: [Value] = []
+    var places: [Substring: Int] = [:]
+    for entry in listed {
+      let names: [Substring] = (entry["name"].string ?? "").split(separator: "/", maxSplits: 1)
+      guard let parent: Substring = names.first else { continue }
+      let kind: Value = responseKind(
+        GroupVersionKind(
+          group: entry["group"].string ?? version.group, version: entry["version"].string ?? version.version,
+          kind: entry["kind"].string ?? ""))
+      // The server's JSON isn't validated, and one value of a wrong type would keep clients from reading any group.
+      let verbs: Value = Value(entry["verbs"].strings)
+      let place: Int = places[parent] ?? resources.count
+      if places.updateValue(place, forKey: parent) == nil {
+        // Metrics adapters list subresources without their parent. Clients skip a resource whose kind is empty.
+        resources.append([
+          "resource": Value(String(parent)), "responseKind": ["group": "", "version": "", "kind": ""],
+          "scope": entry["namespaced"] == true ? "Namespaced" : "Cluster", "singularResource": "", "verbs": [],
+        ])
+      }
+      if names.count == 2 {
+        resources[place]["subresources"].append([
+          "subresource": Value(String(names[1])), "responseKind": kind, "verbs": verbs,
+        ])
+        continue
+      }
+      resources[place]["responseKind"] = kind
+      resources[place]["singularResource"] = Value(entry["singularName"].string ?? "")
+      resources[place]["verbs"] = verbs
+      for key in ["shortNames", "categories"] where !entry[key].strings.isEmpty {
+        resources[place][key] = Value(entry[key].strings)
+      }
+    }
+    return resources
   }
 
   private func aggregated(_ resource: ResourceDefinition) -> Value {
@@ -80,7 +119,7 @@ public struct Discovery: Sendable {
 
   /// `/api`: the versions of the core group.
   public func coreVersions(serverAddress: String) -> Value {
-    let versions = scheme.groups.first { $0.name.isEmpty }?.versions ?? []
+    let versions = scheme.groupVersions.filter(\.group.isEmpty)
     return [
       "kind": "APIVersions", "versions": Value(versions.map(\.version)),
       "serverAddressByClientCIDRs": [

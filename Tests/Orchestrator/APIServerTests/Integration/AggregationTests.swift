@@ -67,13 +67,20 @@ struct AggregationTests {
       func place(_ endpoints: Value) async throws {
         try await store.place(endpoints, at: ["name": "tls", "port": Value(other.port)], of: ExtensionFixture.service)
       }
+      func discovered() async throws -> Value {
+        let accept: String = "-H 'Accept: application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'"
+        let groups: [Value] = try Value(json: await server.ask("/apis", accept).body)["items"].elements
+        return groups.first { $0["metadata"]["name"] == "birds.example.com" }?["versions"][0] ?? .null
+      }
       try await register(other, client, store)
       try await until { try await status() != 404 }
+      #expect(try await discovered()["freshness"] == "Stale")
       #expect(try await status() == 503)
       #expect(other.requests.allSatisfy { $0.target.path == Self.path })
       hasDiscovery.withLock { $0 = true }
       try await until { try await status() == 200 }
       #expect(try await conditions()[0]["message"] == "all checks passed")
+      #expect(try await discovered()["resources"][0]["resource"] == "swifts")
       #expect(other.requests.last { $0.target.path == bird }?.fields["X-Forwarded-For"]?.hasSuffix("127.0.0.1") == true)
       #expect(try await client.text(Self.path + "/namespaces/default/swifts/moved").status == 502)
 
@@ -86,6 +93,7 @@ struct AggregationTests {
       try await Task.sleep(for: APIServiceKeeper.Limits.retry * 1.5)
       try await place([])
       try await until { try await conditions()[0]["reason"] == "MissingEndpoints" }
+      try await until { try await discovered()["freshness"] == "Stale" }
       try await place([["addresses": ["127.0.0.1"]]])
       try await until { try await conditions()[0]["reason"] == "Passed" }
       try await store.set("/registry/endpointslices/default/\(ExtensionFixture.service)-1", nil)

@@ -1,4 +1,5 @@
 import KubeAPI
+import KubeDiscovery
 import KubeSchema
 
 /// Who serves a version of an API group: this server, or one behind a Service. Source: Kubernetes, "Kubernetes API
@@ -158,26 +159,14 @@ public struct APIServiceView: ObjectView {
 
   // MARK: Those that servers make
 
-  /// What clients prefer, of the groups that this server brings along. Source: what Kubernetes' servers register.
-  private static let priorities: [String: Int64] = [
-    "": 18_000, "apps": 17_800, "events.k8s.io": 17_750, "authentication.k8s.io": 17_700,
-    "authorization.k8s.io": 17_600, "autoscaling": 17_500, "batch": 17_400,
-    "certificates.k8s.io": 17_300, "networking.k8s.io": 17_200, "policy": 17_100,
-    "rbac.authorization.k8s.io": 17_000, "storage.k8s.io": 16_800, "apiextensions.k8s.io": 16_700,
-    "admissionregistration.k8s.io": 16_700, "scheduling.k8s.io": 16_600,
-    "coordination.k8s.io": 16_500, "node.k8s.io": 16_300, "discovery.k8s.io": 16_200,
-    "flowcontrol.apiserver.k8s.io": 16_100, "metrics.k8s.io": 100,
-  ]
-
   /// The object that says that this server serves a group version.
   ///
   /// - Parameter isCustom: it comes and goes with the definitions of its kinds.
   public static func local(_ version: GroupVersion, isCustom: Bool) -> Value {
-    let number = Int64(version.version.drop { !$0.isNumber }.prefix { $0.isNumber }) ?? 1
+    let registered: RegisteredVersion = RegisteredVersion(local: version, isCustom: isCustom)
     var spec: Value = [
-      "version": Value(version.version),
-      "groupPriorityMinimum": .integer(isCustom ? 1_000 : priorities[version.group] ?? 1_000),
-      "versionPriority": .integer(isCustom ? 100 : 15 * min(max(number, 1), 60)),
+      "version": Value(version.version), "groupPriorityMinimum": .integer(registered.groupPriority),
+      "versionPriority": .integer(registered.versionPriority),
     ]
     if !version.group.isEmpty { spec["group"] = Value(version.group) }
     return [

@@ -152,7 +152,7 @@ public enum CustomResource {
   // MARK: Versions
 
   /// Stable versions before beta ones before alpha ones, newer before older, others last, by name.
-  static func isPreferred(_ left: String, to right: String) -> Bool {
+  package static func isPreferred(_ left: String, to right: String) -> Bool {
     switch (rank(left), rank(right)) {
     case (let left?, let right?): return right.lexicographicallyPrecedes(left)
     case (nil, nil): return left < right

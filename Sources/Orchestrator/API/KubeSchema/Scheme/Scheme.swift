@@ -72,17 +72,4 @@ public struct Scheme: Sendable {
   public func resources(in groupVersion: GroupVersion) -> [ResourceDefinition] {
     resources.filter { $0.groupVersion == groupVersion }
   }
-
-  /// The groups, the core group (empty) first, each with its versions in order of preference.
-  public var groups: [(name: String, versions: [GroupVersion])] {
-    var groups: [(name: String, versions: [GroupVersion])] = []
-    for groupVersion in groupVersions {
-      if let index = groups.firstIndex(where: { $0.name == groupVersion.group }) {
-        groups[index].versions.append(groupVersion)
-      } else {
-        groups.append((groupVersion.group, [groupVersion]))
-      }
-    }
-    return groups
-  }
 }

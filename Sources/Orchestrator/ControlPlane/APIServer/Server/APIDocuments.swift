@@ -26,14 +26,17 @@ final class APIDocuments: Sendable {
   private let serverAddress: String
   private let tokens: ServiceAccountTokens
   /// What other servers serve.
-  private let others: @Sendable () -> [GroupVersion]
+  private let others: @Sendable () -> [RegisteredVersion]
+  /// The aggregated form of discovery by name, with what each document was made of.
+  private let discoveries: Mutex<[String: (revision: Int64, others: [RegisteredVersion], document: Document)]> =
+    Mutex([:])
   /// Those of one scheme; another one has others.
   private let documents = Mutex((revision: Int64(0), foreign: "", byName: [String: Document]()))
 
   /// - Parameter serverAddress: host and port, told by legacy discovery.
   init(
     scheme: @escaping @Sendable () -> Scheme, serverAddress: String, tokens: ServiceAccountTokens,
-    others: @escaping @Sendable () -> [GroupVersion] = { [] }
+    others: @escaping @Sendable () -> [RegisteredVersion] = { [] }
   ) {
     self.scheme = scheme
     self.serverAddress = serverAddress
@@ -80,13 +83,8 @@ final class APIDocuments: Sendable {
     let discovery = Discovery(scheme, others: others)
     switch segments.first {
     case nil: return .json(["paths": Value(paths(scheme))])
-    case "api" where segments.count == 1:
-      return discoveryRoot(request, discovery, isCore: true)
-    case "apis" where segments.count == 1 && !others.isEmpty:
-      // Clients that asked for the other form go on with this one, and ask each server for its resources.
-      return .json(discovery.groupList)
-    case "apis" where segments.count == 1:
-      return discoveryRoot(request, discovery, isCore: false)
+    case "api" where segments.count == 1, "apis" where segments.count == 1:
+      return discoveryRoot(request, scheme, others, isCore: segments.first == "api")
     case "api" where segments.count == 2:
       return discovery.resourceList(GroupVersion(group: "", version: segments[1])).map { .json($0) }
     case "apis" where segments.count == 2:
@@ -136,8 +134,9 @@ final class APIDocuments: Sendable {
   /// The aggregated form where the client takes it: it says so by a parameter of its media type, and
   /// the answer's media type says so in turn.
   private func discoveryRoot(
-    _ request: HTTPRequest, _ discovery: Discovery, isCore: Bool
+    _ request: HTTPRequest, _ scheme: Scheme, _ others: [RegisteredVersion], isCore: Bool
   ) -> HTTPResponse {
+    let discovery: Discovery = Discovery(scheme, others: others)
     for range in MediaRange.parse(request.fields.elements(of: "Accept"))
     where range.type == "application/json" && range.parameters["g"] == "apidiscovery.k8s.io"
       && range.parameters["as"] == "APIGroupDiscoveryList"
@@ -145,8 +144,13 @@ final class APIDocuments: Sendable {
       guard let version = range.parameters["v"], version == "v2" || version == "v2beta1" else {
         continue
       }
-      let document = document("discovery/\(isCore)/\(version)") {
-        discovery.aggregated(isCore: isCore, version: version)
+      let name: String = "\(isCore)/\(version)"
+      let document: Document
+      if let known = discoveries.withLock({ $0[name] }), known.revision == scheme.revision, known.others == others {
+        document = known.document
+      } else {
+        document = Document(discovery.aggregated(isCore: isCore, version: version).json)
+        discoveries.withLock { $0[name] = (scheme.revision, others, document) }
       }
       return answer(
         request, document,

@@ -258,7 +258,7 @@ public final class KubeAPIServer: Sendable {
     let endpoints: ServerEndpoints = ServerEndpoints(
       documents: APIDocuments(
         scheme: scheme, serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
-        others: { [aggregation] in aggregation.extensions.keys.sorted { $0.apiVersion < $1.apiVersion } }),
+        others: { [aggregation] in aggregation.registered }),
       aggregation: aggregation,
       pages: PageEndpoints(
         evidence: evidence,

@@ -20,6 +20,8 @@ struct APIServiceKeeper: Sendable {
     static let checkInterval: Duration = .seconds(30)
     /// How long it may take to answer.
     static let timeout: Duration = .seconds(5)
+    /// A metrics adapter lists a resource for each metric, so its discovery document can have megabytes.
+    static let documentBytes: Int = 16 << 20
   }
 
   let reader: ObjectReader
@@ -191,7 +193,15 @@ struct APIServiceKeeper: Sendable {
     do {
       let response = try await aggregation.connections.send(
         request, to: address, timeout: Limits.timeout, isRepeatable: true)
-      if (200..<300).contains(response.status) { return .passed }
+      if (200..<300).contains(response.status) {
+        // As in Kubernetes, only the status decides availability. Without a document, discovery calls the version stale.
+        let bytes: [UInt8]? = try? await within(Limits.timeout) {
+          try await response.body.collect(limit: Limits.documentBytes)
+        }
+        let document: Value? = bytes.flatMap { try? Value(json: $0) }
+        if !Task.isCancelled { aggregation.note(document.map { $0["resources"].elements }, of: version) }
+        return .passed
+      }
       return .init(
         "FailedDiscoveryCheck",
         "failing or missing response from \(url): bad status from \(url): \(response.status)")

@@ -2,6 +2,7 @@ import HTTP1Client
 import HTTPServer
 import HostEnvironment
 import KubeAPI
+import KubeDiscovery
 import KubeKinds
 import NIOHTTP1
 import Primitives
@@ -27,12 +28,15 @@ package final class Aggregation: Sendable {
     var extensions: [GroupVersion: ExtensionAddress] = [:]
     /// Why, for those whose condition `Available` isn't true.
     var outages: [GroupVersion: String] = [:]
+    var registered: [RegisteredVersion] = []
   }
 
   private let cache: WatchCache
   package let connections: ExtensionConnections
   package let metrics: AvailabilityMetrics = AvailabilityMetrics()
   private let known = Mutex(Known())
+  /// The resources that each server listed at its last successful check.
+  private let listed: Mutex<[GroupVersion: [Value]]> = Mutex([:])
 
   /// The other servers' OpenAPI documents, and until when they count.
   struct Published {
@@ -52,6 +56,26 @@ package final class Aggregation: Sendable {
   /// Who serves what this server doesn't.
   package var extensions: [GroupVersion: ExtensionAddress] { current.extensions }
 
+  /// The other servers' part of discovery. An unavailable server has no resources.
+  package var registered: [RegisteredVersion] {
+    let known: Known = current
+    let listed: [GroupVersion: [Value]] = listed.withLock { $0 }
+    return known.registered.map { version in
+      var version: RegisteredVersion = version
+      if known.outages[version.groupVersion] == nil { version.resources = listed[version.groupVersion] }
+      return version
+    }
+  }
+
+  /// - Parameter resources: nil if the server's discovery document can't be read.
+  package func note(_ resources: [Value]?, of version: GroupVersion) {
+    let served: [GroupVersion: ExtensionAddress] = extensions
+    listed.withLock { listed in
+      listed[version] = resources
+      listed = listed.filter { served[$0.key] != nil }
+    }
+  }
+
   private var current: Known {
     let version = change.revision
     return known.withLock { known in
@@ -61,6 +85,7 @@ package final class Aggregation: Sendable {
         let view = APIServiceView(object.value)
         if view.isLocal { continue }
         known.extensions[view.groupVersion] = ExtensionAddress(view.object["spec"])
+        known.registered.append(RegisteredVersion(spec: view.object["spec"]))
         if view.isAvailable { continue }
         let reason = view.condition("Available")?["reason"].string ?? "not checked yet"
         known.outages[view.groupVersion] = "APIService \(view.name): \(reason)"
