@@ -80,6 +80,7 @@ public struct ControllerManager: Sendable {
       ("endpoint-controller", EndpointsController(context).run),
       ("endpointslice-controller", EndpointSliceController(context).run),
       ("endpointslicemirroring-controller", EndpointSliceMirroringController(context).run),
+      ("service-cidrs-controller", ServiceCIDRController(context).run),
       ("disruption-controller", DisruptionController(context).run),
       ("namespace-controller", NamespaceController(context).run),
       ("service-account-controller", ServiceAccountController(context).run),

@@ -85,6 +85,10 @@ struct ReleasedClusterTests {
     metadata["annotations"] = (metadata["annotations"] as? [String: Any])?.filter {
       $0.key != "martlet.io/ingress-owners"
     }
+    // Controllers after 0.3.1 add this one.
+    if metadata["finalizers"] as? [String] == ["networking.k8s.io/service-cidr-finalizer"] {
+      metadata["finalizers"] = nil
+    }
     object["metadata"] = metadata
     // The CA may have been replaced.
     let certificates = ["cluster-info", "extension-apiserver-authentication", "kube-root-ca.crt"]

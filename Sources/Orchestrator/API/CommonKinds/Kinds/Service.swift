@@ -104,7 +104,7 @@ struct ServiceStrategy: VersionedStrategy {
       for key in ["externalTrafficPolicy", "internalTrafficPolicy"] where isLeftOver(key) {
         service["spec"].remove(key)
       }
-    } else if isLeftOver("externalName") || service["spec"]["externalName"] == "" {
+    } else if service["spec"]["externalName"] == "" {
       service["spec"].remove("externalName")
     }
     if !["NodePort", "LoadBalancer"].contains(service["spec"]["type"].string) {

@@ -84,7 +84,10 @@ struct ServiceCIDRStrategy: ResourceStrategy {
     let before = old["spec"]["cidrs"].elements
     // A block of the other family may be added.
     if before == [blocks[0]], blocks.elements.count == 2 { return validate(object) }
-    return blocks.elements == before ? [] : [.invalid(Self.path, blocks, "field is immutable")]
+    guard blocks.elements.count == before.count else { return [.invalid(Self.path, blocks, "field is immutable")] }
+    return before.indices.filter { blocks[$0] != before[$0] }.map {
+      .invalid(Self.path.index($0), blocks[$0], "field is immutable")
+    }
   }
 
   private static func problem(of block: String) -> String? {

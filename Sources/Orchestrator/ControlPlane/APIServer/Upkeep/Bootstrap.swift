@@ -111,6 +111,14 @@ struct Bootstrap: Sendable {
       do throws(StatusError) { try await makeService() } catch {
         logger.warning("can't create the Service kubernetes", metadata: ["error": "\(error.message)"])
       }
+      // A move to another range ends when the old default ServiceCIDR goes and this server's own takes its name.
+      let ranges: String = ServiceAllocation.rangePrefix
+      guard makesStandardObjects, reader.cache.get(key: ranges + Self.serviceName, prefix: ranges) == nil else {
+        continue
+      }
+      do throws(StatusError) { try await makeServiceCIDR() } catch {
+        logger.warning("can't create the ServiceCIDR kubernetes", metadata: ["error": "\(error.message)"])
+      }
     }
   }
 
@@ -171,7 +179,7 @@ struct Bootstrap: Sendable {
     if let authorityPEM {
       try await put("v1", "configmaps", namespace: "kube-public", clusterInformation(authorityPEM))
     }
-    try await ServiceClaimRepair(reader: reader).run()
+    try await ServiceClaimRepair(reader: reader, now: now()).run()
     health.noteFinished(.serviceRepair)
     try await makeService()
   }

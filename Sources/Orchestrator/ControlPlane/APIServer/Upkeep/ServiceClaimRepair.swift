@@ -7,9 +7,16 @@ import RequestHandlers
 /// Makes the keys of `ServiceAllocation` agree with the Services, when a server starts.
 ///
 /// kube-apiserver keeps node ports in a bitmap instead. So it writes no node port keys when it creates a Service, and
-/// leaves the keys behind when it deletes one. Where only this server has written, there is nothing to do.
+/// leaves the keys behind when it deletes one. If it dies in a write, or a backup's IPAddresses are restored without
+/// their Services, addresses leak. Where only this server has written, there is nothing to do.
 struct ServiceClaimRepair: Sendable {
+  enum Limits {
+    /// kube-apiserver writes an IPAddress before its Service, so a younger one may be about to get that Service.
+    static let leakAge: Duration = .seconds(60)
+  }
+
   let reader: ObjectReader
+  let now: Timestamp
 
   func run() async throws(StatusError) {
     guard let resource = reader.scheme().resource(GroupResource(group: "", resource: "services")) else { return }
@@ -34,11 +41,20 @@ struct ServiceClaimRepair: Sendable {
         swaps.append(StoreSwap(key: Array(key.utf8), expected: .zero, change: .put(value: claim.json, lease: .none)))
       }
     }
-    // Delete only unused node port keys. An IPAddress without a Service may have been created by a user.
-    for (key, revision) in unused where key.hasPrefix(ServiceAllocation.portPrefix) {
+    for (key, revision) in unused.sorted(by: { $0.key < $1.key }) {
+      if key.hasPrefix(ServiceAllocation.addressPrefix), !hasLeaked(key, at: revision) { continue }
       swaps.append(StoreSwap(key: Array(key.utf8), expected: revision, change: .delete))
     }
     // A conflict says that another server was faster.
     for swap in swaps { _ = try await storing { () throws(StoreError) in try await reader.store.swap(swap) } }
+  }
+
+  /// Whether an IPAddress without a Service was allocated by an API server. Any other is a user's reservation.
+  private func hasLeaked(_ key: String, at revision: Revision) -> Bool {
+    guard let address: StoredObject = reader.cache.get(key: key, prefix: ServiceAllocation.addressPrefix),
+      address.revision == revision, address.labels["ipaddress.kubernetes.io/managed-by"] == "ipallocator.k8s.io",
+      let created: Timestamp = AnyObjectView(address.value).creationTime
+    else { return false }
+    return now.since(created) > Limits.leakAge
   }
 }

@@ -37,6 +37,7 @@ package struct ServiceAllocation: Sendable {
   }
 
   package static let addressPrefix = "/registry/ipaddresses/"
+  package static let rangePrefix: String = "/registry/servicecidrs/"
   package static let portPrefix = "/registry/ranges/servicenodeports/"
 
   static func concerns(_ resource: ResourceDefinition) -> Bool {
@@ -107,12 +108,12 @@ package struct ServiceAllocation: Sendable {
   ///
   /// - Parameters:
   ///   - old: the Service as it is stored; null for a new one.
-  ///   - blocks: further addresses, which ServiceCIDRs add.
+  ///   - blocks: the cluster's ServiceCIDRs.
   ///   - taken: keys that are known to be in use.
   /// - Returns: what the writer itself has chosen.
   /// - Throws: 422 for a wish out of range, 500 where nothing is free.
   func assign(
-    _ service: inout Value, from old: Value, blocks: [CIDR] = [], taken: Set<String>,
+    _ service: inout Value, from old: Value, blocks: [Value] = [], taken: Set<String>,
     random: inout RandomSource
   ) throws(StatusError) -> RequestedKeys {
     let before = Set(Self.keys(of: old))
@@ -133,16 +134,29 @@ package struct ServiceAllocation: Sendable {
     return requested
   }
 
+  /// The ranges to allocate from, in order. A ServiceCIDR that is deleted or not ready gives no addresses. But the
+  /// server's own range only moves to the end, so that deleting the default ServiceCIDR can't block all new Services.
+  func pools(with blocks: [Value]) -> [CIDR] {
+    var (ready, closed): ([CIDR], [CIDR]) = ([], [])
+    for block in blocks.map(AnyObjectView.init) {
+      let pools: [CIDR] = block.object["spec"]["cidrs"].strings.compactMap { CIDR(pool: $0) }
+      let isReady: Bool = !block.isBeingDeleted && block.condition("Ready")?["status"] ?? "True" == "True"
+      if isReady { ready += pools } else { closed += pools }
+    }
+    let retired: [CIDR] = ranges.filter { closed.contains($0) && !ready.contains($0) }
+    return ranges.filter { !retired.contains($0) } + ready.filter { !ranges.contains($0) } + retired
+  }
+
   /// One address for each of the Service's families.
   private func setAddresses(
-    _ service: inout Value, _ blocks: [CIDR], _ before: Set<String>, _ taken: Set<String>,
+    _ service: inout Value, _ blocks: [Value], _ before: Set<String>, _ taken: Set<String>,
     _ requested: inout RequestedKeys, _ errors: inout [FieldError], _ random: inout RandomSource
   ) throws(StatusError) {
     guard service["spec"]["clusterIP"] != "None" else { return }
     let path = FieldPath("spec").child("clusterIPs")
     var addresses = service["spec"]["clusterIPs"].elements
     for (index, family) in service["spec"]["ipFamilies"].elements.enumerated() {
-      let pools = (ranges + blocks.filter { !ranges.contains($0) }).filter { $0.isV6 == (family == "IPv6") }
+      let pools = pools(with: blocks).filter { $0.isV6 == (family == "IPv6") }
       guard let wish = service["spec"]["clusterIPs"][index].string else {
         guard let address = freeAddress(in: pools, taken, &random) else {
           let name: String = quoted(ServiceView(service).name)

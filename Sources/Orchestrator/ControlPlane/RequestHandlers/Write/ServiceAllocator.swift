@@ -24,8 +24,9 @@ struct ServiceAllocator: Sendable {
   func allocate(_ service: inout Value, from old: Value, _ progress: inout Progress) throws(StatusError) {
     if let unallocated = progress.unallocated { service = unallocated } else { progress.unallocated = service }
     var random = random()
+    let blocks: [Value] = cache.list(prefix: ServiceAllocation.rangePrefix, namespace: nil).objects.map(\.value)
     progress.requested = try allocation.assign(
-      &service, from: old, blocks: serviceBlocks, taken: progress.taken, random: &random)
+      &service, from: old, blocks: blocks, taken: progress.taken, random: &random)
   }
 
   /// Prepares the next attempt after the store found keys in use.
@@ -49,15 +50,6 @@ struct ServiceAllocator: Sendable {
       for record in page.records { keys.insert(String(decoding: record.key, as: UTF8.self)) }
     }
     return keys
-  }
-
-  /// The blocks of addresses that ServiceCIDRs add.
-  private var serviceBlocks: [CIDR] {
-    cache.list(prefix: "/registry/servicecidrs/", namespace: nil).objects.flatMap { object -> [CIDR] in
-      let block = object.value
-      return block["metadata"]["deletionTimestamp"].isNull
-        ? block["spec"]["cidrs"].strings.compactMap { CIDR(pool: $0) } : []
-    }
   }
 
   /// Refuses to delete an IPAddress that a Service still uses, because a second Service could then get the same

@@ -140,8 +140,20 @@ package final class WritePipeline: Sendable {
     let outcome = try await quotas.enforce(.deletion(object), of: resource, name: object.name, in: object.namespace) {
       (usage) async throws(StatusError) in try await writer.delete(object, companions: releases + usage)
     }
-    if case .done(let removed) = outcome { return removed }
-    return nil
+    guard case .done(let removed) = outcome else { return nil }
+    if ServiceAllocation.concerns(resource) { await removeEndpoints(of: removed) }
+    return removed
+  }
+
+  /// Endpoints have no owner reference, so they go here, even while no controller runs. The endpoints controller
+  /// deletes those that remain: after a failure, or because they have finalizers.
+  private func removeEndpoints(of service: StoredObject) async {
+    guard let resource = reader.scheme().resource(GroupResource(group: "", resource: "endpoints")),
+      let endpoints: StoredObject = try? await reader.stored(
+        at: resource.storageKey(namespace: service.namespace, name: service.name), of: resource),
+      endpoints.revision < service.revision, AnyObjectView(endpoints.value).finalizers.isEmpty
+    else { return }
+    _ = try? await remove(endpoints, of: resource, WriteOptions())
   }
 
   /// Updates the object that a request names, and retries whenever another write came first. The writers of a

@@ -1,0 +1,87 @@
+import KubeAPI
+import KubeClient
+import Primitives
+import TestKit
+import Testing
+
+@testable import RequestHandlers
+
+@Suite("The ranges of Services", .timeLimit(.minutes(2)), .needs("curl"))
+struct ServiceRangeTests {
+  private func service(_ name: Value, _ spec: Value) -> Value {
+    var service: Value = ["metadata": ["name": name], "spec": spec]
+    service["spec"]["ports"] = [["port": 80]]
+    return service
+  }
+
+  @Test func `a closed ServiceCIDR gives no addresses, and the server's own range then comes last`() throws {
+    let allocation: ServiceAllocation = ServiceAllocation(ranges: [try #require(CIDR("10.0.0.0/24"))], ports: 1...2)
+    func pools(_ blocks: Value...) -> [String] { allocation.pools(with: blocks).map(\.description) }
+    let own: Value = ["spec": ["cidrs": ["10.0.0.0/24"]]]
+    let more: Value = ["spec": ["cidrs": ["10.1.0.0/24"]]]
+    var (deleted, unready): (Value, Value) = (own, more)
+    deleted["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    unready["status"]["conditions"] = [["type": "Ready", "status": "False"]]
+    #expect(pools(more, own) == ["10.0.0.0/24", "10.1.0.0/24"])
+    #expect(pools(unready, own) == ["10.0.0.0/24"])
+    #expect(pools(deleted, more) == ["10.1.0.0/24", "10.0.0.0/24"])
+    #expect(pools(deleted, more, own) == ["10.0.0.0/24", "10.1.0.0/24"])
+  }
+
+  @Test func `a deleted ServiceCIDR stays while a Service uses it`() async throws {
+    let cluster: HollowCluster = try await HollowCluster(nodes: 1)
+    var failure: (any Error)?
+    do { try await deleteRange(cluster.client()) } catch { failure = error }
+    await cluster.stop()
+    if let failure { throw failure }
+  }
+
+  private func deleteRange(_ client: APIClient) async throws {
+    func range() async throws -> AnyObjectView { AnyObjectView(try await client.get(.serviceCIDRs, name: "more")) }
+    try await client.create(.serviceCIDRs, ["metadata": ["name": "more"], "spec": ["cidrs": ["203.0.113.0/24"]]])
+    try await client.create(.services, namespace: "default", service("a", ["clusterIP": "203.0.113.7"]))
+    try await waitFor("the finalizer") { try await !range().finalizers.isEmpty }
+    // The controller's cache of Services may lack the new one, and then it looks again after its grace period.
+    try await client.delete(.serviceCIDRs, name: "more")
+    try await waitFor("the condition") { try await range().condition("Ready")?["reason"] == "Terminating" }
+    let error: StatusError? = await #expect(throws: StatusError.self) {
+      try await client.create(.services, namespace: "default", service("b", ["clusterIP": "203.0.113.8"]))
+    }
+    #expect(error?.code == 422)
+  }
+
+  @Test func `a start frees leaked addresses, and keeps reserved and young ones`() async throws {
+    let store: MemoryStore = MemoryStore()
+    let old: Value = "2020-01-01T00:00:00Z"
+    let cases: [(address: String, manager: Value, created: Value)] = [
+      ("10.96.0.7", "ipallocator.k8s.io", old), ("10.96.0.8", "example.com", old),
+      ("10.96.0.9", "ipallocator.k8s.io", Value(Timestamp.now.adding(.seconds(600)))),
+    ]
+    for (address, manager, created) in cases {
+      var object: Value = ServiceAllocation.claim(
+        ServiceAllocation.addressPrefix + address, of: ServiceView(["metadata": ["name": "gone", "namespace": "a"]]))
+      object["metadata"]["creationTimestamp"] = created
+      object["metadata"]["labels"]["ipaddress.kubernetes.io/managed-by"] = manager
+      try await store.set(ServiceAllocation.addressPrefix + address, object.jsonString)
+    }
+    try await ServerFixture.with(store) { server, _ in
+      var statuses: [Int] = []
+      for (address, _, _) in cases {
+        statuses.append(try await server.ask("/apis/networking.k8s.io/v1/ipaddresses/\(address)").status)
+      }
+      #expect(statuses == [404, 200, 200])
+    }
+  }
+
+  @Test func `a Service keeps externalName in an update, and takes its Endpoints along`() async throws {
+    try await ServerFixture.with { _, admin in
+      try await admin.create(.services, namespace: "default", service("a", ["externalName": "example.com"]))
+      let patched: Value = try await admin.patch(
+        .services, namespace: "default", name: "a", .merge, ["metadata": ["labels": ["a": "b"]]])
+      #expect(patched["spec"]["externalName"] == "example.com")
+      try await admin.create(.endpoints, namespace: "default", ["metadata": ["name": "a"]])
+      try await admin.delete(.services, namespace: "default", name: "a")
+      #expect(try await admin.find(.endpoints, namespace: "default", name: "a") == nil)
+    }
+  }
+}
