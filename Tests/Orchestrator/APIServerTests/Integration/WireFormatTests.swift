@@ -117,6 +117,20 @@ struct WireFormatTests {
     }
   }
 
+  @Test func `a watch without a revision marks the end of its initial events`() async throws {
+    try await ServerFixture.with { server, _ in
+      let watch: RawAnswer = try await server.ask(Self.maps + "?watch=1&allowWatchBookmarks=1&timeoutSeconds=1")
+      #expect(watch.text.contains("k8s.io/initial-events-end"))
+    }
+  }
+
+  @Test func `a page at a future revision fails with the cause that makes informers start over`() async throws {
+    try await ServerFixture.with { server, _ in
+      let page: RawAnswer = try await server.ask(Self.maps + "?limit=500&resourceVersion=999999")
+      #expect(page.status == 504 && page.text.contains("ResourceVersionTooLarge"))
+    }
+  }
+
   @Test("a watch from a revision that is still to come begins behind it")
   func futureRevision() async throws {
     try await ServerFixture.with { server, admin in

@@ -41,11 +41,7 @@ struct WatchHandler: Sendable {
     case (let revision?, let sendsInitial):
       // Only a client that wants initial events needs the revision now. Other watches wait for it in their stream.
       try await reader.waitForCache(sendsInitial == true ? revision : .zero)
-      switch sendsInitial {
-      case true?: start = .now
-      case false? where revision == .zero: start = .after(reader.cache.revision)
-      default: start = revision == .zero ? .now : .after(revision)
-      }
+      start = sendsInitial == true ? .now : .after(revision == .zero ? reader.cache.revision : revision)
     }
     let prefix = call.resource.storageKeyPrefix()
     let namespace = call.namespace

@@ -186,6 +186,11 @@ package struct ObjectLister: Sendable {
       do throws(StoreError) {
         answer = try await reader.store.read(query)
       } catch {
+        // Informers recognize this error by its cause and then list without a revision, as they must after a restore.
+        if error.code == .futureRevision, let revision {
+          throw .resourceVersionTooLarge(
+            UInt64(clamping: revision.rawValue), current: UInt64(clamping: reader.cache.revision.rawValue))
+        }
         guard error.code == .compacted, last != nil else { throw StatusError(error) }
         throw Self.expiredContinuation
       }

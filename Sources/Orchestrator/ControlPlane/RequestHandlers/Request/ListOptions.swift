@@ -96,6 +96,9 @@ package struct ListOptions: Sendable {
     allowsBookmarks = target.isTrue("allowWatchBookmarks")
     sendsInitialEvents = target.boolean("sendInitialEvents")
     try check(matchText: target.value(of: "resourceVersionMatch") ?? "", isWatch: isWatch)
+    // As in Kubernetes, a watch that names no revision is a streaming list. Its initial events are not in the order of
+    // their revisions, so only the bookmark behind them is a safe place to resume.
+    if isWatch, sendsInitialEvents == nil, revision ?? .zero == .zero { sendsInitialEvents = true }
   }
 
   private mutating func check(matchText: String, isWatch: Bool) throws(StatusError) {
