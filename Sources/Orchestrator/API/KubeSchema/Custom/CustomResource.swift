@@ -140,12 +140,19 @@ public enum CustomResource {
     }
   }
 
-  private static func cell(_ value: Value, _ type: String, _ now: Timestamp) -> Value {
+  static func cell(_ value: Value, _ type: String, _ now: Timestamp) -> Value {
     if value.isNull { return .null }
     switch type {
-    case "date": return Cell.since(value, now)
     case "string": return .string(value.string ?? value.jsonString)
-    default: return value
+    // Clients rely on a column's type, so a value of another type leaves the cell empty.
+    case "integer":
+      return (value.integer ?? value.double.flatMap { Int64(exactly: $0.rounded(.towardZero)) }).map(Value.integer)
+        ?? .null
+    case "number": return value.double == nil ? .null : value
+    case "boolean": return value.bool == nil ? .null : value
+    default:
+      guard let text: String = value.string else { return .null }
+      return text.isEmpty || value.timestamp != nil ? Cell.since(value, now) : "<invalid>"
     }
   }
 

@@ -31,6 +31,8 @@ struct CustomKindCleaner: Sendable {
   func run() async {
     // Each definition gets its own task, so that one with blocked objects doesn't delay the deletion of the others.
     await withDiscardingTaskGroup { group in
+      // The UIDs of the definitions that have a task. A task's own writes must not start further ones.
+      var cleaning: Set<String> = []
       while !Task.isCancelled {
         let watcher = reader.cache.watch(
           prefix: SchemeSource.definitions, bucket: .everything, from: .now, matches: { _ in true })
@@ -39,14 +41,23 @@ struct CustomKindCleaner: Sendable {
         while let notices = await watcher.next() {
           for case .object(let kind, let definition) in notices {
             if kind != .added { await acceptNames(freedBy: definition) }
-            guard kind != .deleted, AnyObjectView(definition.value).isBeingDeleted else { continue }
-            group.addTask { await clean(definition) }
+            if kind == .deleted || !Self.awaitsCleaning(definition) {
+              cleaning.remove(definition.uid)
+            } else if cleaning.insert(definition.uid).inserted {
+              group.addTask { await clean(definition) }
+            }
           }
         }
         // The cache was refilled, or isn't ready yet.
         try? await Task.pause(for: Limits.interval)
       }
     }
+  }
+
+  /// As in Kubernetes, removing the finalizer by hand stops the deletion of the objects.
+  private static func awaitsCleaning(_ definition: StoredObject) -> Bool {
+    let view: AnyObjectView = AnyObjectView(definition.value)
+    return view.isBeingDeleted && view.finalizers.contains(CustomResourceDefinitionStrategy.finalizer)
   }
 
   private func acceptNames(freedBy definition: StoredObject) async {
@@ -101,7 +112,7 @@ struct CustomKindCleaner: Sendable {
     /// The stored definition; nil if another server has finalized it, even if a new one of the same name exists.
     func current() async throws(StatusError) -> StoredObject? {
       let found = try await reader.stored(at: definition.key, of: definitions)
-      return found?.uid == definition.uid ? found : nil
+      return found.flatMap { $0.uid == definition.uid && Self.awaitsCleaning($0) ? $0 : nil }
     }
     /// Sets the condition `Terminating`, and returns the definition as it is then; nil if another write came first.
     func report(
@@ -115,17 +126,17 @@ struct CustomKindCleaner: Sendable {
       guard case .stored(let stored)? = written else { return nil }
       return stored
     }
-    if let resource = CustomResource.stored(by: definition.value),
-      Scheme.builtIn.resource(resource.groupResource) == nil
-    {
-      let left = try await lister.page(resource, namespace: "", ListOptions())
-      // If the definition still exists after the list, the listed objects belong to it and not to a successor.
-      guard try await current() != nil else { return true }
-      for object in left.objects {
-        var options = DeleteOptions()
-        options.uid = object.uid
-        _ = try await deleter.delete(
-          key: object.key, name: object.name, of: resource, options, WriteOptions())
+    // The definition may have changed since its deletion began, as when its conversion webhook was repaired.
+    guard let latest: StoredObject = try await current() else { return true }
+    if let resource = CustomResource.stored(by: latest.value), Scheme.builtIn.resource(resource.groupResource) == nil {
+      do throws(StatusError) {
+        let left = try await lister.page(resource, namespace: "", ListOptions())
+        // If the definition still exists after the list, the listed objects belong to it and not to a successor.
+        guard try await current() != nil else { return true }
+        try await delete(left.objects, of: resource)
+      } catch {
+        _ = try await report("True", "InstanceDeletionFailed", "can't delete all objects: \(error.message)", in: latest)
+        throw error
       }
       let page = try await lister.page(resource, namespace: "", ListOptions())
       if !page.objects.isEmpty {
@@ -149,5 +160,22 @@ struct CustomKindCleaner: Sendable {
       })
     return try await pipeline.update(
       old, to: object, of: definitions, subresource: "", WriteOptions()) != nil
+  }
+
+  /// Tries every object, so that one that can't be deleted doesn't keep the others.
+  private func delete(_ objects: [StoredObject], of resource: ResourceDefinition) async throws(StatusError) {
+    var failure: StatusError?
+    for object in objects where !Task.isCancelled {
+      var options: DeleteOptions = DeleteOptions()
+      options.uid = object.uid
+      do throws(StatusError) {
+        _ = try await deleter.delete(key: object.key, name: object.name, of: resource, options, WriteOptions())
+      } catch {
+        // Without the store, each further object would wait for its own timeout.
+        if error.code > 500 { throw error }
+        failure = failure ?? error
+      }
+    }
+    if let failure { throw failure }
   }
 }

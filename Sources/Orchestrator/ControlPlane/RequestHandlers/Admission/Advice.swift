@@ -20,8 +20,9 @@ extension Admission {
       }
       return warnings.add(
         vague.sorted().map {
-          "metadata.finalizers: \(quoted($0)): prefer a domain-qualified finalizer name to avoid accidental conflicts "
-            + "with other finalizer writers"
+          "metadata.finalizers: \(quoted($0)): prefer a domain-qualified finalizer name "
+            + ($0.contains(".") ? "including a path (/) " : "")
+            + "to avoid accidental conflicts with other finalizer writers"
         })
     }
     if old.isNull || !resource.isPod { warnings.add(resource.warnings(about: object)) }

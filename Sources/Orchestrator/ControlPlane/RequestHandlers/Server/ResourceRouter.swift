@@ -141,7 +141,8 @@ package final class ResourceRouter: Sendable {
     _ call: ResourceCall
   ) async throws(StatusError) -> HTTPResponse {
     guard let subresource = call.resource.subresource(call.info.subresource) else {
-      throw .unknownPath
+      // Kubernetes names the object only for a custom resource.
+      throw call.resource.structure == nil ? .unknownPath : call.notFound
     }
     // Proxy requests skip the verb check: the pod or the node decides which methods it allows, such as OPTIONS.
     if subresource.name == "proxy" {
