@@ -186,6 +186,15 @@ struct FlowControlTests {
       #expect(
         try refused.field("x-kubernetes-pf-prioritylevel-uid") == Value(json: level.body)["metadata"]["uid"].string)
       try await wait(for: "rejected_requests_total", 1, ",reason=\"queue-full\"")
+      func dump(_ page: String) async throws -> [String] {
+        let text: String = try await server.ask("/debug/api_priority_and_fairness/dump_" + page).text
+        return text.split(separator: "\n").filter { $0.hasPrefix("tiny,") }.map { $0.replacing(" ", with: "") }.map(
+          String.init)
+      }
+      #expect(try await dump("priority_levels") == ["tiny,1,false,false,1,1,2,1,0,0"])
+      #expect(try await dump("queues") == ["tiny,0,1,0,0,0.00000000ss,1,1,0.00300000ss"])
+      let waiting: [String] = try await dump("requests?includeRequestDetails=1")
+      #expect(waiting.count == 1 && waiting.allSatisfy { $0.hasSuffix(",ann,list,\(pods),default,,v1,pods,") })
       let metrics = try await server.ask("/metrics").text
       #expect(metrics.contains(/apiserver_request_terminations_total\{verb="LIST".*code="429"\} 1\n/))
       hanging.kill()

@@ -98,6 +98,15 @@ package final class FlowController: Sendable {
     levels.withLock { $0 = new }
   }
 
+  var reports: [LevelReport] {
+    let routes: [FlowRoute] = routes.withLock { $0 }
+    return levels.withLock { $0 }.map { level in
+      var report: LevelReport = level.gate.report(named: level.name)
+      for route in routes where route.schema.level == level.name { route.addCounts(to: &report) }
+      return report
+    }
+  }
+
   package func addMetrics(to page: inout PrometheusText) {
     FlowRoute.addMetrics(of: routes.withLock { $0 }, to: &page)
     let levels = levels.withLock { $0 }

@@ -1,5 +1,7 @@
 import HTTPServer
 import HostEnvironment
+import KubeAPI
+import KubeClient
 import Prometheus
 import Synchronization
 
@@ -52,7 +54,9 @@ final class FlowRoute: Sendable {
       return Seat(isCounted: isCounted, queue: nil, since: start)
     }
     tally.counts.withLock { $0.waiting += 1 }
-    let outcome = await gate.wait(flow: schema.flow(info, by: user), atMost: timeout())
+    let description: LevelReport.Request = LevelReport.Request(
+      schema: schema.name, distinguisher: schema.flowName(info, by: user), user: user.name, info: info, arrival: .now)
+    let outcome = await gate.wait(flow: schema.flow(info, by: user), as: description, atMost: timeout())
     let now = MonotonicTime.now
     return tally.counts.withLock { counts in
       counts.waiting -= 1
@@ -93,6 +97,13 @@ final class FlowRoute: Sendable {
     response.fields.append("X-Kubernetes-PF-FlowSchema-UID", schema.uid)
     response.fields.append("X-Kubernetes-PF-PriorityLevel-UID", levelUID)
     return response
+  }
+
+  func addCounts(to report: inout LevelReport) {
+    let counts: Tally.Counts = tally.counts.withLock { $0 }
+    report.executing += counts.executing
+    report.dispatched += counts.waits.counts.reduce(0, +)
+    report.refused.merge(counts.refused, uniquingKeysWith: +)
   }
 
   static func addMetrics(of routes: [FlowRoute], to page: inout PrometheusText) {

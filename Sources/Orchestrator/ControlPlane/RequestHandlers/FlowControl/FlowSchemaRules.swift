@@ -108,11 +108,15 @@ struct FlowSchemaRules: Sendable {
     }
   }
 
+  func flowName(_ info: RequestInfo, by user: UserInfo) -> String {
+    distinguisher == "ByUser" ? user.name : distinguisher == "ByNamespace" ? info.namespace : ""
+  }
+
   /// A number for the request's flow: the same for its other requests, as long as the process lives.
   func flow(_ info: RequestInfo, by user: UserInfo) -> UInt64 {
     var hasher = Hasher()
     hasher.combine(name)
-    hasher.combine(distinguisher == "ByUser" ? user.name : distinguisher == "ByNamespace" ? info.namespace : "")
+    hasher.combine(flowName(info, by: user))
     return UInt64(truncatingIfNeeded: hasher.finalize())
   }
 }

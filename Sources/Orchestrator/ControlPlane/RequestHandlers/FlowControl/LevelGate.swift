@@ -8,6 +8,7 @@ final class LevelGate: Sendable {
 
   private struct Waiter {
     let queue: Int
+    let description: LevelReport.Request?
     let continuation: CheckedContinuation<Outcome, Never>
   }
 
@@ -27,7 +28,9 @@ final class LevelGate: Sendable {
   func noteRefusal() -> Int { state.withLock { $0.advice.refuse(at: .now) } }
 
   /// Waits for a seat, until the time is over or the task is cancelled.
-  func wait(flow: UInt64, atMost patience: Duration) async -> Outcome {
+  ///
+  /// - Parameter description: how `report` shows the request.
+  func wait(flow: UInt64, as description: LevelReport.Request? = nil, atMost patience: Duration) async -> Outcome {
     let request = state.withLock { state in
       state.lastRequest += 1
       return state.lastRequest
@@ -48,7 +51,7 @@ final class LevelGate: Sendable {
           if MonotonicTime.now >= end { return .failure(.timeOut) }
           do throws(PriorityLevel.Refusal) {
             let queue = try state.level.enqueue(request, flow: flow)
-            state.waiters[request] = Waiter(queue: queue, continuation: continuation)
+            state.waiters[request] = Waiter(queue: queue, description: description, continuation: continuation)
             return nil
           } catch {
             return .failure(error)
@@ -68,6 +71,18 @@ final class LevelGate: Sendable {
       return waiter
     }
     waiter?.continuation.resume(returning: .failure(reason))
+  }
+
+  /// The level's queues. The routes add their counts.
+  func report(named name: String) -> LevelReport {
+    state.withLock { state in
+      let queues: [Int: LevelReport.Queue] = state.level.queues.mapValues { [waiters = state.waiters] queue in
+        LevelReport.Queue(
+          waiting: queue.waiting.compactMap { waiters[$0]?.description }, executing: queue.executing,
+          served: queue.served)
+      }
+      return LevelReport(name: name, queueCount: state.level.queuing?.queues ?? 0, queues: queues)
+    }
   }
 
   /// Mutates the level, and resumes the waiters that get a seat as a result.

@@ -45,7 +45,7 @@ struct PriorityLevel: Sendable {
     case cancelled
   }
 
-  private struct Queue {
+  struct Queue {
     /// Oldest first.
     var waiting: [UInt64] = []
     var executing = 0
@@ -54,7 +54,7 @@ struct PriorityLevel: Sendable {
   }
 
   /// What a request is taken to cost until it has ended, in seconds.
-  private static let estimate = 0.003
+  static let estimate = 0.003
 
   /// Nil means unlimited. Lowering the number doesn't affect running requests. After a change, call `dispatch`.
   var seats: Int?
@@ -63,7 +63,7 @@ struct PriorityLevel: Sendable {
   private(set) var executing = 0
   private(set) var waiting = 0
   /// Only the queues that have waiting or running requests.
-  private var queues: [Int: Queue] = [:]
+  private(set) var queues: [Int: Queue] = [:]
   /// The service that a queue would have had with a fair share.
   private var clock = 0.0
   /// The most requests that wanted a seat at one time, since `takeDemand`.

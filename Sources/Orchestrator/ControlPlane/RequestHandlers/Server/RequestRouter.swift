@@ -224,6 +224,11 @@ package final class RequestRouter: Sendable {
     guard info.isResource else {
       let isRead: Bool = info.verb == "get" || info.verb == "head"
       if isRead, info.path == "/metrics/slis" { return health.indicators }
+      if isRead, let flows, info.path.hasPrefix("/debug/api_priority_and_fairness/"),
+        let page: String = LevelReport.page(request.target, of: flows.reports)
+      {
+        return .text(200, page)
+      }
       if isRead, info.path == "/metrics" {
         metrics.forgetResources(outside: nodeAuthorizer.reader.scheme(), aggregated: Set(aggregation.extensions.keys))
         return metrics.page(objects: cache.counts) { page in
