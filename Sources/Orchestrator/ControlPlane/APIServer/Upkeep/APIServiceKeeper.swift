@@ -194,7 +194,7 @@ struct APIServiceKeeper: Sendable {
       let response = try await aggregation.connections.send(
         request, to: address, timeout: Limits.timeout, isRepeatable: true)
       if (200..<300).contains(response.status) {
-        // As in Kubernetes, only the status decides availability. Without a document, discovery calls the version stale.
+        // As in Kubernetes, only the status decides availability. Without a document, the version is stale.
         let bytes: [UInt8]? = try? await within(Limits.timeout) {
           try await response.body.collect(limit: Limits.documentBytes)
         }
