@@ -104,6 +104,7 @@ struct ChangingDefinitionTests {
       try await watches(kind("Cache"))
       try await policies(kind("Crate"))
       try await listedItems(kind("Route"))
+      try await failedCleanup(kind("Vault"))
     } catch { failure = error }
     await webhook.stop()
     await server.stop()
@@ -230,6 +231,21 @@ struct ChangingDefinitionTests {
     let policy: Value = try await kind.client.create(type, ["metadata": ["name": "small"], "spec": spec])
     let warnings: [Value] = policy["status"]["typeChecking"]["expressionWarnings"].elements
     #expect(warnings.map { $0["fieldRef"] } == ["spec.validations[1].expression"])
+  }
+
+  private func failedCleanup(_ kind: Kind) async throws {
+    let name: String = "\(kind.plural).example.com"
+    func definition() async throws -> AnyObjectView? {
+      try await kind.client.find(.customResourceDefinitions, name: name).map(AnyObjectView.init)
+    }
+    try await kind.define(["v1": ["size": Self.number]])
+    try await kind.store.set(kind.key, "k8s:enc:aescbc:v1:lost:0123")
+    try await kind.client.delete(.customResourceDefinitions, name: name)
+    try await waitFor("the failure is reported") {
+      try await definition()?.condition("Terminating")?["reason"] == "InstanceDeletionFailed"
+    }
+    try await kind.store.set(kind.key, nil)
+    try await waitFor("the definition is gone") { try await definition() == nil }
   }
 
   private func listedItems(_ kind: Kind) async throws {

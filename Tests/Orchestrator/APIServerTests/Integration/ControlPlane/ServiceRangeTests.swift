@@ -48,6 +48,10 @@ struct ServiceRangeTests {
       try await client.create(.services, namespace: "default", service("b", ["clusterIP": "203.0.113.8"]))
     }
     #expect(error?.code == 422)
+    let change: StatusError? = await #expect(throws: StatusError.self) {
+      try await client.patch(.serviceCIDRs, name: "more", .merge, ["spec": ["cidrs": ["198.51.100.0/24"]]])
+    }
+    #expect(change?.message.contains("spec.cidrs[0]") == true)
   }
 
   @Test func `a start frees leaked addresses, and keeps reserved and young ones`() async throws {
