@@ -102,6 +102,38 @@ import Testing
     #expect(CustomResourceDefinitionStrategy().validateUpdate(new, from: old).count == 1)
   }
 
+  @Test func `a default may have unknown fields in embedded metadata, which objects don't get`() throws {
+    let preset: String = "'default':{'apiVersion':'v1','kind':'K','metadata':{'name':'n','later':1}}"
+    let schema: String = "{'type':'object','x-kubernetes-embedded-resource':true,\(Self.keeps),\(preset)}"
+    #expect(StructuralSchema(try Self.json(schema)).presetProblems(FieldPath("default")) == [])
+    #expect(try write(schema, "null").value["metadata"] == ["name": "n"])
+  }
+
+  @Test func `a status write is judged by the schema of the status alone`() throws {
+    var schema: Value = ["type": "object", "required": ["spec"]]
+    schema["properties"]["status"] = try Self.root("{'type':'integer','maximum':1}")
+    let strategy: CustomResourceStrategy = CustomResourceStrategy(structure: StructuralSchema(schema), hasStatus: true)
+    #expect(strategy.validateStatusUpdate(["status": ["a": 1]], from: [:]) == [])
+    #expect(
+      strategy.validateStatusUpdate(["status": ["a": 2]], from: [:]).map(\.description)
+        == ["status.a: Invalid value: 2: a in body should be less than or equal to 1"])
+    #expect(strategy.validateUpdate(["status": ["a": 1]], from: [:]).map(\.field) == ["spec"])
+  }
+
+  @Test func `a list that is a map stays unchanged when it is reordered`() throws {
+    let items: String = "'items':{'type':'object','properties':{'k':{'type':'integer'},'v':{'type':'integer'}}}"
+    let map: String = "'x-kubernetes-list-type':'map','x-kubernetes-list-map-keys':['k']"
+    for limit in ["'maxItems':1", "'maxItems':9,'x-kubernetes-validations':[{'rule':'size(self) < 2'}]"] {
+      let structure: StructuralSchema = StructuralSchema(try Self.root("{'type':'array',\(items),\(map),\(limit)}"))
+      let strategy: CustomResourceStrategy = CustomResourceStrategy(structure: structure, hasStatus: false)
+      func accepts(_ list: Value) -> Bool {
+        strategy.validateUpdate(["a": list], from: ["a": [["k": 1], ["k": 2]]]).isEmpty
+      }
+      #expect(accepts([["k": 2], ["k": 1]]))
+      #expect(!accepts([["k": 2], ["k": 1, "v": 1]]) && !accepts([["k": 1], ["k": 1]]))
+    }
+  }
+
   @Test("keep replicas within what a Scale can tell") func replicas() throws {
     let strategy = CustomResourceStrategy(
       structure: StructuralSchema(try Self.root("{'type':'integer'}")), hasStatus: false,

@@ -50,12 +50,13 @@ struct CustomResourceStrategy: ResourceStrategy {
     validate(object, from: old)
   }
   func validateStatusUpdate(_ object: Value, from old: Value) -> [FieldError] {
-    validate(object, from: old)
+    validate(object, from: old, isStatusOnly: true)
   }
 
-  private func validate(_ object: Value, from old: Value?) -> [FieldError] {
+  private func validate(_ object: Value, from old: Value?, isStatusOnly: Bool = false) -> [FieldError] {
     let errors =
-      schemaProblems(object, from: old) + replicaProblems(object, from: old) + selectorProblems(object, from: old)
+      schemaProblems(object, from: old, isStatusOnly: isStatusOnly) + replicaProblems(object, from: old)
+      + selectorProblems(object, from: old)
     guard let rules = rules.value else { return errors }
     // Rules rely on what the schema says.
     guard errors.contains(where: \.hidesOthers) else {
@@ -69,13 +70,22 @@ struct CustomResourceStrategy: ResourceStrategy {
     ]
   }
 
-  private func schemaProblems(_ object: Value, from old: Value?) -> [FieldError] {
+  private func schemaProblems(_ object: Value, from old: Value?, isStatusOnly: Bool) -> [FieldError] {
     func isDuplicate(_ error: FieldError) -> Bool { error.type == .duplicate }
-    let errors: [FieldError] = structure.validate(object, .root, from: old)
+    let errors: [FieldError] =
+      isStatusOnly ? statusProblems(object, from: old) : structure.validate(object, .root, from: old)
     // A list may have become a set or a map after the object was stored. Such an object must stay editable.
     guard let old, errors.contains(where: isDuplicate), structure.validate(old, .root).contains(where: isDuplicate)
     else { return errors }
     return errors.filter { !isDuplicate($0) }
+  }
+
+  /// A controller must be able to report on an object that lacks a field which the schema has come to require.
+  private func statusProblems(_ object: Value, from old: Value?) -> [FieldError] {
+    guard let status: Value = object.find("status"), let schema: StructuralSchema = structure.property("status") else {
+      return []
+    }
+    return schema.validate(status, .root, from: old?.find("status")).map { $0.placed(below: FieldPath("status")) }
   }
 
   /// A Scale's selector is a string.

@@ -45,7 +45,7 @@ final class SchemaRules: Sendable {
   /// - Parameter old: what it was before; null for a new one.
   func validate(_ object: Value, from old: Value) -> [FieldError] {
     var judgement = Judgement()
-    let pair = Pair(new: object, old: old.isNull ? nil : old)
+    let pair = Pair(new: object, old: old.isNull ? nil : old, schema: schema)
     judge(object, old: pair.old, unchanged: pair, .root, &judgement)
     return judgement.errors.all
   }
@@ -58,11 +58,14 @@ final class SchemaRules: Sendable {
   }
 
   /// A value and what it was; the nearest to the one that is judged for which that is known.
-  private struct Pair {
+  private final class Pair {
     let new: Value
     let old: Value?
+    private let schema: StructuralSchema
+    /// Computed once, since every element of a long list may ask.
+    lazy var isUnchanged: Bool = old.map { schema.isUnchanged(new, from: $0) } == true
 
-    var isUnchanged: Bool { old == new }
+    init(new: Value, old: Value?, schema: StructuralSchema) { (self.new, self.old, self.schema) = (new, old, schema) }
   }
 
   // MARK: Values
@@ -74,7 +77,7 @@ final class SchemaRules: Sendable {
     _ value: Value, old: Value?, unchanged: Pair, _ path: FieldPath, _ judgement: inout Judgement
   ) {
     if value.isNull || judgement.isOver || judgement.errors.isFull { return }
-    let pair = old.map { Pair(new: value, old: $0) } ?? unchanged
+    let pair = old.map { Pair(new: value, old: $0, schema: schema) } ?? unchanged
     apply(value, old: old, pair, path, &judgement)
     switch value {
     case .object(let object):

@@ -41,6 +41,7 @@ extension StructuralSchema {
       errors += duplicates(in: elements, path)
     default: break
     }
+    if errors.count > 0, let old, isUnchanged(value, from: old) { return [] }
     return errors.all
   }
 
@@ -256,6 +257,22 @@ extension StructuralSchema {
     guard source["x-kubernetes-list-type"] == "map" else { return nil }
     return source["x-kubernetes-list-map-keys"].strings.map { element[$0].jsonString }
       .joined(separator: ",")
+  }
+
+  /// Whether two values are equal, apart from the order within lists that are maps.
+  func isUnchanged(_ value: Value, from old: Value) -> Bool {
+    switch (value, old) {
+    case (.object(let object), .object(let before)) where object.members.count == before.members.count:
+      return object.members.allSatisfy { member in
+        guard let former: Value = old.find(member.key) else { return false }
+        return (property(member.key) ?? additional)?.isUnchanged(member.value, from: former) ?? (member.value == former)
+      }
+    case (.array(let list), .array(let before)) where list.count == before.count:
+      let (now, former): ([String: Value], [String: Value]) = (elements(of: value), elements(of: old))
+      guard let items, now.count == list.count else { return value == old }
+      return now.allSatisfy { key, element in former[key].map { items.isUnchanged(element, from: $0) } == true }
+    default: return value == old
+    }
   }
 
   /// The elements of a list that have an identity, by that.

@@ -112,8 +112,10 @@ public final class StructuralSchema: Sendable {
   /// - Parameters:
   ///   - isObject: this has `apiVersion`, `kind` and `metadata`, which aren't the schema's affair.
   ///   - isKept: this is an element of an array that preserves unknown fields.
+  ///   - keepsMetadata: the metadata of embedded objects stays as it is.
   private func prune(
-    _ value: inout Value, _ path: FieldPath, _ unknown: inout [String], isObject: Bool = false, isKept: Bool = false
+    _ value: inout Value, _ path: FieldPath, _ unknown: inout [String], isObject: Bool = false, isKept: Bool = false,
+    keepsMetadata: Bool = false
   ) {
     let isKept = isKept || keepsUnknown
     switch value {
@@ -122,7 +124,7 @@ public final class StructuralSchema: Sendable {
       for member in object.members {
         let own = path.child(member.key)
         if isObject || isEmbedded, Self.identity.contains(member.key) {
-          let isForeign = !isObject && member.key == "metadata"
+          let isForeign = !isObject && !keepsMetadata && member.key == "metadata"
           kept.appendNew(member.key, isForeign ? Self.pruneMetadata(member.value, own, &unknown) : member.value)
           continue
         }
@@ -138,14 +140,16 @@ public final class StructuralSchema: Sendable {
         var item = member.value
         // Null stands for a value only where the schema allows it. A map keeps its key for the default.
         if item.isNull, !schema.isNullable, schema.preset.isNull || schema !== additional { continue }
-        schema.prune(&item, own, &unknown)
+        schema.prune(&item, own, &unknown, keepsMetadata: keepsMetadata)
         kept.appendNew(member.key, item)
       }
       value = .object(kept)
     case .array(var elements):
       guard let items else { return }
       value = .null
-      for index in elements.indices { items.prune(&elements[index], path.index(index), &unknown, isKept: isKept) }
+      for index in elements.indices {
+        items.prune(&elements[index], path.index(index), &unknown, isKept: isKept, keepsMetadata: keepsMetadata)
+      }
       value = .array(elements)
     case .double(let number):
       // Go writes 1.0 as 1, and its clients can't read the former into an integer.
@@ -170,13 +174,10 @@ public final class StructuralSchema: Sendable {
     if preset.isNull { return [] }
     var value = preset
     var unknown: [String] = []
-    prune(&value, path, &unknown)
+    // Embedded metadata may have fields of a later version of Kubernetes. They are dropped when the default is applied.
+    prune(&value, path, &unknown, keepsMetadata: true)
     guard unknown.isEmpty else { return [.invalid(path, preset, "must not have unknown fields")] }
-    return validate(preset, .root).map { error in
-      let isWhole = error.field.isEmpty || error.field == FieldPath.missing.description
-      let field = isWhole ? "\(path)" : "\(path)\(error.field.hasPrefix("[") ? "" : ".")\(error.field)"
-      return FieldError(type: error.type, field: field, shown: error.shown, detail: error.detail)
-    }
+    return validate(preset, .root).map { $0.placed(below: path) }
   }
 
   /// Fills in what is missing, and what is null where it may not be.
@@ -187,11 +188,11 @@ public final class StructuralSchema: Sendable {
   @discardableResult
   func applyDefaults(_ value: inout Value) -> Bool {
     var budget = Value.Limits.requestBytes
-    applyDefaults(&value, &budget)
+    applyDefaults(&value, &budget, isRoot: true)
     return budget >= 0
   }
 
-  private func applyDefaults(_ value: inout Value, _ budget: inout Int) {
+  private func applyDefaults(_ value: inout Value, _ budget: inout Int, isRoot: Bool = false) {
     if budget < 0 { return }
     if value.isNull, !isNullable, !preset.isNull {
       value = preset
@@ -209,6 +210,10 @@ public final class StructuralSchema: Sendable {
         if let schema = property(key) ?? additional { schema.applyDefaults(&member, &budget) }
       }
       value = .object(object)
+      if isEmbedded, !isRoot, value["metadata"].object != nil {
+        var unknown: [String] = []
+        value["metadata"] = Self.pruneMetadata(value["metadata"], .root, &unknown)
+      }
     case .array(var elements):
       guard let items else { return }
       value = .null
@@ -216,5 +221,14 @@ public final class StructuralSchema: Sendable {
       value = .array(elements)
     default: return
     }
+  }
+}
+
+extension FieldError {
+  /// Gives the error of a value that was validated alone its path in the whole.
+  func placed(below path: FieldPath) -> FieldError {
+    let isWhole: Bool = field.isEmpty || field == FieldPath.missing.description
+    let place: String = isWhole ? "\(path)" : "\(path)\(field.hasPrefix("[") ? "" : ".")\(field)"
+    return FieldError(type: type, field: place, shown: shown, detail: detail)
   }
 }
