@@ -117,7 +117,7 @@ package final class ClusterSimulation {
     cluster.observers += [
       DecisionChecker(state: state, story: story).check, OwnerChecker(state: state, story: story).check,
       CountChecker(cluster).check, requests.check, data.check, uniqueness.check(_:), devices.check, reasons.check(_:),
-      ZoneChecker(cluster).check,
+      ZoneChecker(cluster).check, { ServiceRanges.check($0, state, story) },
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
     cluster.storage.onRelease = data.checkWriters

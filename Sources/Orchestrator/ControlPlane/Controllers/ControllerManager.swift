@@ -80,7 +80,6 @@ public struct ControllerManager: Sendable {
       ("endpoint-controller", EndpointsController(context).run),
       ("endpointslice-controller", EndpointSliceController(context).run),
       ("endpointslicemirroring-controller", EndpointSliceMirroringController(context).run),
-      ("service-cidrs-controller", ServiceCIDRController(context).run),
       ("disruption-controller", DisruptionController(context).run),
       ("namespace-controller", NamespaceController(context).run),
       ("service-account-controller", ServiceAccountController(context).run),
@@ -109,6 +108,8 @@ public struct ControllerManager: Sendable {
     // After them, so that it shares the informers that the others have asked for.
     let garbage = GarbageCollector(context)
     controllers.append(("generic-garbage-collector", garbage.run))
+    let ranges: Informer = garbage.informer(.serviceCIDRs)
+    controllers.append(("service-cidrs-controller", ServiceCIDRController(context, ranges: ranges).run))
     let devices: DeviceCaches = DeviceCaches(garbage)
     quotas.follow(claims: devices.claims, classes: garbage.informer(.deviceClasses), context)
     // Only kube-apiserver requires the accounts. Martlet's own server releases quota with each write.

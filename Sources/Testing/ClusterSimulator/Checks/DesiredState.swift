@@ -26,7 +26,9 @@ struct DesiredState {
       return devices.leak(in: ResourceClaimView(object.object))
     }
     if object.isBeingDeleted {
-      let isHeld: Bool = kind == "PersistentVolumeClaim" && !users(of: object).isEmpty
+      let isHeld: Bool =
+        kind == "PersistentVolumeClaim" && !users(of: object).isEmpty
+        || kind == "ServiceCIDR" && !ServiceRanges.holders(in: state).isEmpty
       return isHeld ? nil : "is still being deleted"
     }
     if OddOwners.mustStay(object) { return nil }
@@ -51,6 +53,7 @@ struct DesiredState {
       return status["disruptionsAllowed"].int == spare ? nil : "does not allow \(spare) disruptions"
     case "ResourceQuota":
       return status["used"]["pods"].string == String(state.largePodCount) ? nil : "has a wrong count"
+    case "ServiceCIDR": return object.finalizers.isEmpty ? "has no finalizer" : nil
     case "PersistentVolume": return object.isDiscardable ? "is not reclaimed" : nil
     case "VolumeAttachment":
       let isNeeded: Bool = state.all("PersistentVolumeClaim").contains { claim in

@@ -8,7 +8,7 @@ struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
-    case harmfulDaemon, statefulSetMistake, preemption, pinnedPods
+    case harmfulDaemon, statefulSetMistake, preemption, pinnedPods, serviceRange
 
     /// The activities of a run that names none. `replace` only repeats one step of `deployment`, to reach its races.
     static let usual: [Activity] = allCases.filter { $0 != .replace }
@@ -41,6 +41,7 @@ struct User {
       let app: String = pick("web", "db", "agent")
       let spec: Value = ["type": "NodePort", "selector": ["app": Value(app)], "ports": [["port": 80]]]
       try await toggle(.services, Manifest.object(app, spec))
+    case .serviceRange: try await useServiceRange()
     case .deletePod:
       if let pod = pick(from: state.pods) { try await client.delete(.pods, namespace: pod.namespace, name: pod.name) }
     case .evict:

@@ -8,8 +8,8 @@ struct ServiceCIDRController: Sendable {
   enum Limits {
     /// An API server whose cache lags still allocates from a deleted range, so the range stays at least this long.
     static let grace: Duration = .seconds(10)
-    /// How often a deleted range that is in use is checked again.
-    static let interval: Duration = .seconds(2)
+    /// How often a deleted range is checked again while it has an IPAddress, but no cached Service.
+    static let interval: Duration = .seconds(10)
   }
 
   static let protection: String = "networking.k8s.io/service-cidr-finalizer"
@@ -17,17 +17,20 @@ struct ServiceCIDRController: Sendable {
     GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "IPAddress"), plural: "ipaddresses",
     isNamespaced: false)
 
-  private let client: APIClient
-  /// Not a shared informer: all controllers wait for those to sync, and API servers before 1.33 lack this kind.
-  private let ranges: Informer
   private let reconciler: Reconciler<ObjectKey>
 
-  init(_ context: ControllerContext) {
+  /// - Parameter ranges: not a shared informer. All controllers wait for those, and servers before 1.33 lack this kind.
+  init(_ context: ControllerContext, ranges: Informer) {
     let queue: WorkQueue<ObjectKey> = WorkQueue()
-    let ranges: Informer = Informer(.serviceCIDRs, client: context.client, log: context.log)
     let services: Informer = context.informer(.services)
-    (self.ranges, client) = (ranges, context.client)
-    ranges.addHandler { queue.add(ObjectKey($0.object)) }
+    let wakeDeleted: @Sendable () -> Void = {
+      for range in ranges.unordered() where AnyObjectView(range).isBeingDeleted { queue.add(ObjectKey(range)) }
+    }
+    ranges.addHandler { change in
+      queue.add(ObjectKey(change.object))
+      wakeDeleted()
+    }
+    services.addHandler { _ in wakeDeleted() }
     reconciler = Reconciler(name: "ipaddresses", queue: queue, workers: 1, log: context.log) { key in
       guard let own: AnyObjectView = ranges.get(key).map(AnyObjectView.init),
         try await !context.restore(protection: Self.protection, of: own, .serviceCIDRs)
@@ -45,19 +48,13 @@ struct ServiceCIDRController: Sendable {
         if !Self.isNeeded(own, by: allocated.map(\.name), among: all) {
           return try await context.remove(finalizer: Self.protection, from: own, .serviceCIDRs)
         }
+        queue.add(key, after: Limits.interval)
       }
-      queue.add(key, after: Limits.interval)
       try await Self.report(own, context.client)
     }
   }
 
-  func run() async {
-    guard await client.serves(ranges.type) else { return }
-    await withTaskGroup(of: Void.self) { group in
-      group.addTask { await ranges.run() }
-      await reconciler.run()
-    }
-  }
+  func run() async { await reconciler.run() }
 
   /// Whether an address would be in no range without this one. Deleted ranges cover nothing: two of them would release
   /// each other.
