@@ -68,6 +68,20 @@ import Testing
     #expect(items.map { $0["metadata"]["name"] } == groups.map { $0["name"] })
   }
 
+  @Test func `an old definition has the condition NonStructuralSchema until it is repaired`() {
+    var old: Value = definition("Apple", group: "fruit.com", versions: [version("v1", schema: ["description": "x"])])
+    func noted() -> Value? {
+      CustomResourceDefinitionStrategy.noteStructure(of: &old, now: Timestamp(secondsSinceEpoch: 0))
+      return AnyObjectView(old).condition("NonStructuralSchema")
+    }
+    old["spec"]["preserveUnknownFields"] = true
+    #expect(noted()?["message"].string?.contains("spec.preserveUnknownFields") == true)
+    old["spec"]["preserveUnknownFields"] = false
+    #expect(noted()?["message"].string?.hasPrefix("spec.versions[0].schema.openAPIV3Schema.type: Required") == true)
+    old["spec"]["versions"] = [version("v1")]
+    #expect(noted() == nil)
+  }
+
   @Test("are served only if no other kind of their group has their names")
   func names() {
     let now = Timestamp(secondsSinceEpoch: 0)

@@ -105,6 +105,7 @@ struct ChangingDefinitionTests {
       try await policies(kind("Crate"))
       try await listedItems(kind("Route"))
       try await failedCleanup(kind("Vault"))
+      try await neverEstablished(kind("Route"))
     } catch { failure = error }
     await webhook.stop()
     await server.stop()
@@ -246,6 +247,20 @@ struct ChangingDefinitionTests {
     }
     try await kind.store.set(kind.key, nil)
     try await waitFor("the definition is gone") { try await definition() == nil }
+  }
+
+  /// - Parameter kind: a kind that exists, whose name a second definition then asks for.
+  private func neverEstablished(_ kind: Kind) async throws {
+    let name: String = "twins.example.com"
+    var spec: Value = try await kind.client.get(.customResourceDefinitions, name: "\(kind.plural).example.com")["spec"]
+    spec["names"]["plural"] = "twins"
+    let metadata: Value = ["name": Value(name), "finalizers": ["example.com/hold"]]
+    try await kind.client.create(.customResourceDefinitions, ["metadata": metadata, "spec": spec])
+    try await kind.client.delete(.customResourceDefinitions, name: name)
+    try await waitFor("the cleanup's outcome") {
+      let twin: AnyObjectView = AnyObjectView(try await kind.client.get(.customResourceDefinitions, name: name))
+      return twin.condition("Terminating")?["reason"] == "NeverEstablished"
+    }
   }
 
   private func listedItems(_ kind: Kind) async throws {

@@ -12,6 +12,18 @@ import Testing
 struct FlowControlTests {
   private static let queuing = PriorityLevel.Queuing(queues: 64, handSize: 4, lengthLimit: 10)
 
+  @Test func `only what kube-apiserver maintained counts as its obsolete default`() {
+    func isLeft(by manager: Value, updates: Value) -> Bool {
+      let annotations: Value = ["apf.kubernetes.io/autoupdate-spec": updates]
+      return StandardFlowControl.isLeftByKubernetes([
+        "metadata": ["annotations": annotations, "managedFields": [["manager": manager]]]
+      ])
+    }
+    let server: Value = "api-priority-and-fairness-config-producer-v1"
+    #expect(isLeft(by: server, updates: "true"))
+    #expect(!isLeft(by: server, updates: "false") && !isLeft(by: "kubectl", updates: "true"))
+  }
+
   /// A level whose only seat is taken.
   private func busyLevel(_ queuing: PriorityLevel.Queuing? = Self.queuing) -> PriorityLevel {
     var level = PriorityLevel()

@@ -48,6 +48,31 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     definition["status"]["storedVersions"].append(Value(version))
   }
 
+  /// Maintains the condition `NonStructuralSchema`. Only a definition from before Kubernetes 1.22 can need it, and that
+  /// one has the condition or `preserveUnknownFields` already.
+  public static func noteStructure(of definition: inout Value, now: Timestamp) {
+    let (view, type): (CustomResourceDefinitionView, String) = (.init(definition), "NonStructuralSchema")
+    let path: FieldPath = FieldPath("spec")
+    var problems: [FieldError] = []
+    if definition["spec"]["preserveUnknownFields"] == true {
+      problems.append(.invalid(path.child("preserveUnknownFields"), true, "must be false"))
+    } else if view.condition(type) == nil {
+      return
+    }
+    for (index, version) in view.versions.enumerated() where !version["schema"]["openAPIV3Schema"].isNull {
+      problems += SchemaDefinitions.problems(
+        version["schema"]["openAPIV3Schema"],
+        path.child("versions").index(index).child("schema").child("openAPIV3Schema"))
+    }
+    if problems.isEmpty {
+      let conditions: [Value] = definition["status"]["conditions"].elements
+      definition["status"]["conditions"] = .array(conditions.filter { $0["type"].string != type })
+    } else {
+      let message: String = FieldError.aggregate(problems.map(\.description))
+      definition.setCondition(type, status: "True", reason: "Violations", message: message, now: now)
+    }
+  }
+
   public func validate(_ definition: Value) -> [FieldError] {
     GroupApproval.problems(definition) + shapeProblems(definition)
       + RuleDefinitions.problems(CustomResourceDefinitionView(definition))

@@ -511,7 +511,8 @@ public final class KubeAPIServer: Sendable {
     let isReachable = IPAddress.isGlobalUnicast(address)
     return Bootstrap(
       reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRanges: serviceRanges,
-      health: health, address: address, port: listener.boundPort ?? configuration.port,
+      servicePorts: configuration.servicePorts, health: health, address: address,
+      port: listener.boundPort ?? configuration.port,
       report: ClusterBuilds.report(of: configuration), publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, makesStorageClass: configuration.makesStorageClass,
       authorityPEM: credentials.pki?.authorityPEM,

@@ -31,6 +31,7 @@ struct Bootstrap: Sendable {
   let deleter: ObjectDeleter
   /// The cluster IPs of Services, the primary family's first. The first address is the API server's.
   let serviceRanges: [CIDR]
+  let servicePorts: ClosedRange<Int64>
   let health: HealthChecks
   /// Where this server is reached.
   let address: String
@@ -79,6 +80,7 @@ struct Bootstrap: Sendable {
     let (requests, request) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     await withDiscardingTaskGroup { group in
       group.addTask { await renew { request.yield() } }
+      group.addTask { await reportRangeFaults() }
       guard publishesAddress else { return }
       group.addTask { await watchLeases { request.yield() } }
       for await _ in requests {
@@ -214,6 +216,23 @@ struct Bootstrap: Sendable {
       try reader.object(record, of: resource(version, plural)).value["spec"]["cidrs"] == [ranges[0]]
     else { return }
     try await put(version, plural, namespace: "", wanted)
+  }
+
+  /// Creates warning events, once: only a start can bring new flags.
+  private func reportRangeFaults() async {
+    guard let prefix: String = try? resource("v1", "services").storageKeyPrefix() else { return }
+    let faults: [ServiceRangeFault] = ServiceRangeFault.all(
+      in: reader.cache.list(prefix: prefix, namespace: nil).objects.lazy.map(\.value),
+      blocks: reader.cache.list(prefix: ServiceAllocation.rangePrefix, namespace: nil).objects.map(\.value),
+      ranges: serviceRanges, ports: servicePorts)
+    for fault in faults where !Task.isCancelled {
+      let event: Value = fault.event(from: "\(address):\(port)", now: now())
+      do throws(StatusError) {
+        try await ensure("v1", "events", namespace: AnyObjectView(event).namespace, event)
+      } catch {
+        logger.warning("can't create an event", metadata: ["message": "\(fault.message)", "error": "\(error.message)"])
+      }
+    }
   }
 
   /// What clients and servers of other groups look for.

@@ -123,12 +123,14 @@ struct CustomKindCleaner: Sendable {
         return old
       }
       let written = try await pipeline.update(old, to: object, of: definitions, subresource: "status", WriteOptions())
-      guard case .stored(let stored)? = written else { return nil }
-      return stored
+      guard case .stored(let reported)? = written else { return nil }
+      return reported
     }
     // The definition may have changed since its deletion began, as when its conversion webhook was repaired.
     guard let latest: StoredObject = try await current() else { return true }
-    if let resource = CustomResource.stored(by: latest.value), Scheme.builtIn.resource(resource.groupResource) == nil {
+    var outcome: (reason: String, message: String) = ("InstanceDeletionCompleted", "removed all instances")
+    let stored: ResourceDefinition? = CustomResource.stored(by: latest.value)
+    if let resource: ResourceDefinition = stored, Scheme.builtIn.resource(resource.groupResource) == nil {
       do throws(StatusError) {
         let left = try await lister.page(resource, namespace: "", ListOptions())
         // If the definition still exists after the list, the listed objects belong to it and not to a successor.
@@ -144,12 +146,16 @@ struct CustomKindCleaner: Sendable {
         _ = try await report("True", "InstanceDeletionInProgress", "CustomResource deletion is in progress", in: old)
         return false
       }
+    } else if stored == nil {
+      outcome = ("NeverEstablished", "the resource was never served, so it has no objects")
+    } else {
+      outcome = ("OverlappingBuiltInResource", "the objects belong to a built-in resource, so they stay")
     }
     guard var old = try await current() else { return true }
     // Other finalizers keep the definition, so their controllers can learn that its objects are gone.
     let finalizers: [String] = old.value["metadata"]["finalizers"].strings
     if finalizers.contains(where: { $0 != CustomResourceDefinitionStrategy.finalizer }) {
-      guard let reported = try await report("False", "InstanceDeletionCompleted", "removed all instances", in: old)
+      guard let reported = try await report("False", outcome.reason, outcome.message, in: old)
       else { return false }
       old = reported
     }

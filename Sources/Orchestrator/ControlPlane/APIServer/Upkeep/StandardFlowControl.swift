@@ -25,7 +25,7 @@ enum StandardFlowControl {
     Scheme.builtIn.resource(GroupResource(group: FlowControl.group, resource: plural))
   }
 
-  /// Creates the missing objects, and resets modified suggested objects that have auto-update on.
+  /// Creates the missing objects. Of those that have auto-update on, it resets modified ones and removes obsolete ones.
   static func keep(reader: ObjectReader, pipeline: WritePipeline) async throws(StatusError) {
     guard let levelResource, let schemaResource else { return }
     try await reader.waitForCache(.zero)
@@ -48,7 +48,20 @@ enum StandardFlowControl {
           // Another server was faster, or a policy refuses it: the server must start all the same.
         }
       }
+      let names: Set<String> = Set((mandatory + suggested).map { AnyObjectView($0).name })
+      for old in reader.cache.list(prefix: resource.storageKeyPrefix(), namespace: nil).objects
+      where !names.contains(old.name) && isLeftByKubernetes(old.value) {
+        _ = try await pipeline.remove(old, of: resource, options)
+      }
     }
+  }
+
+  /// Whether an object is one that kube-apiserver maintained. A user's copy of such an object has the annotation too.
+  static func isLeftByKubernetes(_ object: Value) -> Bool {
+    object["metadata"]["annotations"][autoUpdate] == "true" && AnyObjectView(object).finalizers.isEmpty
+      && object["metadata"]["managedFields"].elements.contains {
+        $0["manager"] == "api-priority-and-fairness-config-producer-v1"
+      }
   }
 
   // MARK: The suggested objects

@@ -38,6 +38,7 @@ package final class CustomResourceNaming: Sendable {
     let others = definitions(besides: CustomResourceDefinitionView(definition)).map(\.value)
     CustomResourceDefinitionStrategy.acceptNames(of: &definition, besides: others, now: now())
     CustomResourceDefinitionStrategy.noteApproval(of: &definition, now: now())
+    CustomResourceDefinitionStrategy.noteStructure(of: &definition, now: now())
     return decision
   }
 

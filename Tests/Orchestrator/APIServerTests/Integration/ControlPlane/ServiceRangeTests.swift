@@ -4,6 +4,7 @@ import Primitives
 import TestKit
 import Testing
 
+@testable import APIServer
 @testable import RequestHandlers
 
 @Suite("The ranges of Services", .timeLimit(.minutes(2)), .needs("curl"))
@@ -41,7 +42,6 @@ struct ServiceRangeTests {
     try await client.create(.serviceCIDRs, ["metadata": ["name": "more"], "spec": ["cidrs": ["203.0.113.0/24"]]])
     try await client.create(.services, namespace: "default", service("a", ["clusterIP": "203.0.113.7"]))
     try await waitFor("the finalizer") { try await !range().finalizers.isEmpty }
-    // The controller's cache of Services may lack the new one, and then it looks again after its grace period.
     try await client.delete(.serviceCIDRs, name: "more")
     try await waitFor("the condition") { try await range().condition("Ready")?["reason"] == "Terminating" }
     let error: StatusError? = await #expect(throws: StatusError.self) {
@@ -54,7 +54,24 @@ struct ServiceRangeTests {
     #expect(change?.message.contains("spec.cidrs[0]") == true)
   }
 
-  @Test func `a start frees leaked addresses, and keeps reserved and young ones`() async throws {
+  @Test func `addresses and ports that are out of range or shared are faults`() throws {
+    let own: [CIDR] = [try #require(CIDR("10.0.0.0/24"))]
+    func holder(_ name: Value, _ address: Value, _ port: Value) -> Value {
+      var object: Value = service(name, ["type": "NodePort", "clusterIP": address, "clusterIPs": [address]])
+      object["spec"]["ports"] = [["nodePort": port], ["nodePort": port, "protocol": "UDP"]]
+      return object
+    }
+    let faults: [ServiceRangeFault] = ServiceRangeFault.all(
+      in: [holder("a", "10.1.0.7", 1), holder("b", "10.1.0.7", 1), holder("c", "10.2.0.7", 3)],
+      blocks: [["metadata": ["name": "kubernetes"], "spec": ["cidrs": ["10.1.0.0/24"]]]], ranges: own, ports: 1...2)
+    let expected: [String] = [
+      "kubernetes KubernetesDefaultServiceCIDRInconsistent", "b ClusterIPAlreadyAllocated", "b PortAlreadyAllocated",
+      "c ClusterIPOutOfRange", "c PortOutOfRange",
+    ]
+    #expect(faults.map { "\($0.subject.name) \($0.reason)" } == expected)
+  }
+
+  @Test func `a start frees leaked addresses, keeps reserved and young ones, and reports faults`() async throws {
     let store: MemoryStore = MemoryStore()
     let old: Value = "2020-01-01T00:00:00Z"
     let cases: [(address: String, manager: Value, created: Value)] = [
@@ -68,7 +85,14 @@ struct ServiceRangeTests {
       object["metadata"]["labels"]["ipaddress.kubernetes.io/managed-by"] = manager
       try await store.set(ServiceAllocation.addressPrefix + address, object.jsonString)
     }
+    var far: Value = service("far", ["type": "ClusterIP", "clusterIP": "192.0.2.7", "clusterIPs": ["192.0.2.7"]])
+    (far["kind"], far["apiVersion"]) = ("Service", "v1")
+    (far["metadata"]["namespace"], far["metadata"]["uid"]) = ("default", "00000000-0000-4000-8000-000000000007")
+    try await store.set("/registry/services/specs/default/far", far.jsonString)
     try await ServerFixture.with(store) { server, _ in
+      try await waitFor("the event") {
+        try await server.ask("/api/v1/namespaces/default/events/far.clusteripoutofrange").status == 200
+      }
       var statuses: [Int] = []
       for (address, _, _) in cases {
         statuses.append(try await server.ask("/apis/networking.k8s.io/v1/ipaddresses/\(address)").status)
