@@ -207,8 +207,8 @@ struct AggregationTests {
     #expect(forwarded.target == "/apis/a.b/v1/a%2Fb?limit=1&x=%20")
     #expect(
       forwarded.headers.map { "\($0.name): \($0.value)" } == [
-        "accept: application/json", "x-remote-user: jane", "x-remote-uid: 7", "x-remote-group: a",
-        "x-remote-group: b", "x-remote-extra-x%2Fy: 1",
+        "accept: application/json", "x-forwarded-proto: https", "x-forwarded-uri: /apis/a.b/v1/a%2Fb",
+        "x-remote-user: jane", "x-remote-uid: 7", "x-remote-group: a", "x-remote-group: b", "x-remote-extra-x%2Fy: 1",
       ])
   }
 }

@@ -270,6 +270,10 @@ struct ChangingDefinitionTests {
     try await kind.define(["v1": ["size": Self.number]])
     try await kind.client.create(kind.type("v1"), kind.object("v1", ["size": 1]))
     #expect(try await first("/apis/example.com/v1/\(kind.plural)")["kind"] == Value(kind.name))
+    let foreign: RawAnswer = try await kind.server.ask(
+      "/apis/example.com/v1/\(kind.plural)",
+      #"-H 'Content-Type: application/json' -d '{"apiVersion":"example.com/v1","kind":"Other"}'"#)
+    #expect(foreign.status == 422)
     let absent: RawAnswer = try await kind.server.ask("/apis/example.com/v1/\(kind.plural)/a/scale")
     #expect(try absent.status == 404 && Value(json: absent.body)["details"]["name"] == "a")
     for query in ["?pretty=false", "?pretty=true"] {

@@ -30,6 +30,13 @@ extension ResourceDefinition {
           + "(\(kind.apiVersion))")
     }
     if !claimedKind.isEmpty, claimedKind != kind.kind {
+      // Kubernetes decodes a custom resource of any kind, and leaves the refusal to validation.
+      guard structure == nil else {
+        throw .invalid(
+          GroupVersionKind(group: kind.group, version: kind.version, kind: claimedKind),
+          name: value["metadata"]["name"].string ?? "",
+          [.invalid(FieldPath("kind"), Value(claimedKind), "must be \(kind.kind)")])
+      }
       throw .badRequest(
         "\(claimedKind) in version \(quoted(kind.version)) cannot be handled as a \(kind.kind): "
           + "the object is not a \(kind.kind)")
