@@ -446,7 +446,7 @@ folder("Tests/Testing") {
   program("martlet-fuzz", in: "Fuzzer").uses("FuzzTargets Mutation")
   tests("OrchestratorFuzzTests", data: ["Corpus"])
     .uses("Primitives Mutation Compression DNS HTTP2 HTTPServer SPDY CEL KubeAPI KubeYAML KubeKinds Images Containers")
-    .uses("ReverseProxy Patterns NIOCore NIOEmbedded NIOHTTP1 KubeSchema RequestHandlers")
+    .uses("ReverseProxy Patterns NIOCore NIOEmbedded NIOHTTP1 KubeSchema RequestHandlers CommonKinds")
 }
 
 // MARK: - A part of the package

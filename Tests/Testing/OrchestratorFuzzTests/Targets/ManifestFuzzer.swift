@@ -16,7 +16,8 @@ enum ManifestFuzzer: Fuzzer {
     var reads: Int = 0
     func read(_ digest: Digest) -> Value {
       reads += 1
-      invariant(reads <= 4 * ImageStore.Limits.descriptors, "an index causes reads without a bound")
+      let bound: Int = 2 * ImageStore.Limits.descriptors + 3 * ImageStore.Limits.manifests
+      invariant(reads <= bound, "an index causes reads without a bound")
       return documents[String(digest.hex.prefix(1))]
     }
     let platform: ImagePlatform = ImagePlatform(architecture: "amd64")

@@ -1,17 +1,21 @@
+import CommonKinds
 import KubeAPI
 import KubeKinds
 import KubeSchema
 import Primitives
 
 /// The steps of a create, from JSON to validation. Decoding and defaults change nothing the second time, and a valid
-/// object is the same to a client that reads it as protobuf.
+/// object is the same to a client that reads it as protobuf. Admission, a write of the status and tables can use it.
 enum ObjectFuzzer: Fuzzer {
+  private static let scheme: Scheme = .builtIn(at: .newest)
+  private static let now: Timestamp = Timestamp(secondsSinceEpoch: 1)
+
   static func run(_ bytes: [UInt8]) -> Bool { (try? Value(json: bytes)).map(create) ?? false }
 
   /// - Returns: whether the object is valid.
   static func create(_ value: Value) -> Bool {
     guard let version = GroupVersion(apiVersion: value["apiVersion"].string ?? ""),
-      let resource = Scheme.builtIn.resource(for: GroupVersionKind(version, value["kind"].string ?? "")),
+      let resource = scheme.resource(for: GroupVersionKind(version, value["kind"].string ?? "")),
       var object = try? resource.decode(value).value
     else { return false }
     let again = try? resource.decode(object)
@@ -21,7 +25,7 @@ enum ObjectFuzzer: Fuzzer {
     resource.applyDefaults(&twice)
     invariant(twice == object, "defaults change an object the second time")
     let creation = ResourceDefinition.Creation(
-      namespace: object["metadata"]["namespace"].string ?? "", uid: "1", now: Timestamp(secondsSinceEpoch: 1),
+      namespace: object["metadata"]["namespace"].string ?? "", uid: "1", now: now,
       random: RandomSource(seed: 1))
     do {
       try resource.prepareForCreate(&object, creation)
@@ -29,12 +33,39 @@ enum ObjectFuzzer: Fuzzer {
     } catch {
       return false
     }
+    use(object, status: twice["status"], of: resource)
     let copy = ProtobufFuzzer.body(of: object).flatMap { try? ProtobufObject.decode($0) }
     guard let read = copy.map(resource.current) else { invariantFailure("a valid object has no protobuf form") }
     // A definition's schema keeps unknown keywords and 64-bit bounds, which its protobuf form can't hold.
     if resource.kind.kind == "CustomResourceDefinition" { return true }
     invariant(areSame(read, resource.current(object)), "as protobuf \(object) is \(read)")
     return true
+  }
+
+  /// Runs the code that calculates with a stored object's numbers, times and quantities.
+  private static func use(_ object: Value, status: Value, of resource: ResourceDefinition) {
+    _ = (resource.warnings(about: object), QuotaUsage.of(object, resource.groupResource))
+    var stored: Value = object
+    stored["status"] = status
+    resource.prepareForUpdate(&stored, from: object, subresource: "status", now: now)
+    if (try? resource.validateUpdate(stored, from: object, subresource: "status")) == nil { stored = object }
+    invariant(resource.printer.cells(stored, now).count == resource.printer.columns.count, "a row lacks cells")
+    switch resource.kind.kind {
+    case "Pod":
+      _ = PodSecurityPolicy(labels: ["pod-security.kubernetes.io/enforce": "restricted"]).enforced.violations(
+        by: object)
+    case "LimitRange":
+      var limited: Value = (try? Value(json: pod)) ?? nil
+      LimitRanges([object]).complete(&limited)
+      _ = LimitRanges([object]).refusal(of: PodView(limited))
+    case "CustomResourceDefinition":
+      for custom in CustomResource.resources(of: object) {
+        var instance: Value = ["metadata": ["name": "a"], "spec": ["n": .integer(.min), "l": ["a", "a"]]]
+        custom.applyDefaults(&instance)
+        _ = (try? custom.validate(instance), custom.printer.cells(instance, now))
+      }
+    default: break
+    }
   }
 
   /// Equal, except for the unused bits at the end of base64, and for empty lists, which protobuf can't express.
