@@ -193,6 +193,13 @@ struct AggregationTests {
     #expect(second["definitions"]["io.k8s.api.core.v1.Pod"]["type"] == "object")
   }
 
+  @Test("have less time for their discovery document than for other requests")
+  func timeouts() throws {
+    let paths: [String] = [Self.path, Self.path + "/swifts", "/openapi/v3" + Self.path]
+    let timeouts: [Duration] = paths.compactMap { RequestTarget($0) }.map { Aggregation.timeout(of: $0) }
+    #expect(timeouts == [.seconds(5), .seconds(60), .seconds(60)])
+  }
+
   @Test("get what a client sent, but not what it claims to be")
   func headers() throws {
     let request = HTTPRequest(

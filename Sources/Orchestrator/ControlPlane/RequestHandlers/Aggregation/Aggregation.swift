@@ -18,6 +18,8 @@ package final class Aggregation: Sendable {
   enum Limits {
     /// From the request to the head of the answer.
     static let answer: Duration = .seconds(60)
+    /// The same for a discovery document. Clients read those of all groups, so one that hangs delays every command.
+    static let discovery: Duration = .seconds(5)
   }
 
   package static let prefix = "/registry/\(APIServiceView.group)/apiservices/"
@@ -115,7 +117,7 @@ package final class Aggregation: Sendable {
           .response
       }
       let response = try await connections.send(
-        Self.forwarded(request, of: user), to: address, timeout: Limits.answer,
+        Self.forwarded(request, of: user), to: address, timeout: Self.timeout(of: request.target),
         isRepeatable: ["GET", "HEAD"].contains(request.method))
       // A client would follow the redirect with its credentials, to wherever the other server likes.
       if (300..<400).contains(response.status), response.headers.contains(where: { $0.name.lowercased() == "location" })
@@ -126,6 +128,11 @@ package final class Aggregation: Sendable {
     } catch {
       throw .serviceUnavailable("error trying to reach service: \(error)")
     }
+  }
+
+  /// How long the other server may take to begin its response.
+  static func timeout(of target: RequestTarget) -> Duration {
+    target.segments.count == 3 ? Limits.discovery : Limits.answer
   }
 
   /// What a connection says of itself, and who a request is from, which is told in another way.
