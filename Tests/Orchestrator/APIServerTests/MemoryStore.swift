@@ -24,6 +24,8 @@ final class MemoryStore: ObjectStore {
     var heldBack: [[StoreChange]]?
     var nextID: UInt64 = 1
     var hangs = false
+    /// How many reads of the whole registry hang; nil if they are answered.
+    var hangingFills: Int?
     /// How many records were read, by their keys without the last part.
     var handedOut: [String: Int] = [:]
     var loss: Loss?
@@ -84,6 +86,11 @@ final class MemoryStore: ObjectStore {
 
   func read(_ query: StoreQuery) async throws(StoreError) -> StorePage {
     try await waitIfHanging()
+    if query.range.first == Array("/registry/".utf8), state.withLock({ $0.hangingFills != nil }) {
+      state.withLock { $0.hangingFills? += 1 }
+      try? await Task.sleep(for: .seconds(600))
+      throw StoreError(.cancelled, "cancelled")
+    }
     let result: Result<StorePage, StoreError> = state.withLock { state in
       if let revision = query.revision, revision < state.compacted {
         return .failure(
@@ -187,6 +194,10 @@ final class MemoryStore: ObjectStore {
 
   /// From now on reads are answered only by the end of their tasks.
   func hang() { state.withLock { $0.hangs = true } }
+
+  /// Makes only the read that fills a watch cache hang.
+  func hangFills() { state.withLock { $0.hangingFills = 0 } }
+  var hasHangingFill: Bool { state.withLock { $0.hangingFills ?? 0 } > 0 }
 
   private func waitIfHanging() async throws(StoreError) {
     guard state.withLock({ $0.hangs }) else { return }

@@ -46,6 +46,32 @@ struct SeveralServersTests {
   func starting() async throws {
     let (store, directory) = (MemoryStore(), TemporaryDirectory())
     store.hang()
+    let running: Task<Void, any Error> = try await start(on: store, in: directory)
+    // Only a role could let the scheduler read Secrets.
+    let client = try APIClient(Kubeconfig(path: directory.path + "/scheduler.kubeconfig"), userAgent: "test")
+    #expect(try await statusOfRefusal { try await client.list(.secrets) }?.code == 503)
+    running.cancel()
+    _ = await running.result
+  }
+
+  @Test("a server that fills its cache serves no discovery, which would lack the custom resources")
+  func discoveryWhileFilling() async throws {
+    let (store, directory) = (MemoryStore(), TemporaryDirectory())
+    store.hangFills()
+    let running: Task<Void, any Error> = try await start(on: store, in: directory)
+    try await waitFor("the cache's first read") { store.hasHangingFill }
+    let client: APIClient = try APIClient(Kubeconfig(path: directory.path + "/kubeconfig"), userAgent: "test")
+    async let groups: Int = client.text("/apis").status
+    async let version: Int = client.text("/apis/birds.example.com/v1").status
+    async let schemas: Int = client.text("/openapi/v3").status
+    let statuses: [Int] = try await [groups, version, schemas]
+    #expect(statuses == [503, 503, 503])
+    running.cancel()
+    _ = await running.result
+  }
+
+  /// Runs a server without waiting until it is ready.
+  private func start(on store: MemoryStore, in directory: TemporaryDirectory) async throws -> Task<Void, any Error> {
     var configuration = KubeAPIServer.Configuration(dataDirectory: directory.path, storeEndpoints: [])
     configuration.port = 0
     configuration.limits.drain = .milliseconds(200)
@@ -53,11 +79,6 @@ struct SeveralServersTests {
     logger.logLevel = .critical
     let server = try KubeAPIServer(configuration, store: store, logger: logger)
     try await server.bind()
-    let running = Task { try await server.runBound() }
-    // Only a role could let the scheduler read Secrets.
-    let client = try APIClient(Kubeconfig(path: directory.path + "/scheduler.kubeconfig"), userAgent: "test")
-    #expect(try await statusOfRefusal { try await client.list(.secrets) }?.code == 503)
-    running.cancel()
-    _ = await running.result
+    return Task { try await server.runBound() }
   }
 }

@@ -220,6 +220,10 @@ package final class RequestRouter: Sendable {
       throw unlessStarting(
         .forbidden(GroupResource(group: info.group, resource: info.resource), name: info.name, why: refusal))
     }
+    // Until the cache is first filled, discovery would lack custom resources and aggregated APIs, and clients cache it.
+    if !info.isResource, ["apis", "openapi"].contains(request.target.segments.first), cache.revision == .zero {
+      try await nodeAuthorizer.reader.waitForCache(.zero)
+    }
     if let answer = try await aggregation.answer(request, of: user) { return answer }
     guard info.isResource else {
       let isRead: Bool = info.verb == "get" || info.verb == "head"
