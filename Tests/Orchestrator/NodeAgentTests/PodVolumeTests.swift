@@ -24,6 +24,18 @@ import Testing
       .configuration(pod, pod.containers[0], image: image, attempt: 0, backOffStep: 0, environment: [])
   }
 
+  @Test func `an emptyDir whose creation was cut off is finished`() async throws {
+    let pod: PodManifest = pod(
+      "'volumes':[{'name':'v','emptyDir':{}}],'containers':[{'volumeMounts':[{'name':'v','mountPath':'/v'}]}]")
+    let path: String = paths.volume("u", "v")
+    try Disk.makeDirectories(path + ".new", mode: 0o700)
+    try await PodVolumes(paths: paths, api: api).prepare(pod)
+    var info: stat = stat()
+    try #require(lstat(path, &info) == 0)
+    #expect(info.st_mode & 0o777 == 0o777)
+    #expect(Disk.kind(path + ".new") == nil)
+  }
+
   @Test func `a Secret's file gets a file to be mounted on, which no update replaces`() async throws {
     let pod: PodManifest = pod(
       """

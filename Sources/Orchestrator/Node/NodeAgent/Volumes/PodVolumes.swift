@@ -235,17 +235,14 @@ struct PodVolumes: Sendable {
 
   private func emptyDirectory(at path: String, _ pod: PodManifest) throws(SystemError) {
     if try Disk.isPresent(path) { return }
-    try Disk.makeDirectories(path, mode: 0o777)
+    // The directory gets its name last, or the attempt after a failure or a crash would take it for a finished one.
+    let draft: String = path + ".new"
+    try Disk.makeDirectories(draft, mode: 0o777)
     let group: UInt32? = fsGroup(pod)
-    do throws(SystemError) {
-      if let group { try Disk.checkChown(chown(path, 0, group), path) }
-      // New files inherit the group.
-      guard chmod(path, group == nil ? 0o777 : 0o2777) == 0 else { throw SystemError("chmod", path) }
-    } catch {
-      // The next attempt would take the directory for a finished one.
-      rmdir(path)
-      throw error
-    }
+    if let group { try Disk.checkChown(chown(draft, 0, group), path) }
+    // New files inherit the group.
+    guard chmod(draft, group == nil ? 0o777 : 0o2777) == 0 else { throw SystemError("chmod", path) }
+    guard rename(draft, path) == 0 else { throw SystemError("rename", path) }
   }
 
   /// Leads a pod's volume to what its claim has.
