@@ -1,5 +1,6 @@
 """CSI volumes, with a driver that runs in a pod as real drivers do. The expected behavior is kubelet's."""
 
+import base64
 import hashlib
 import json
 import os
@@ -177,7 +178,8 @@ class CSIVolumes(NodeCase):
     def test_an_inline_volume_is_republished_with_tokens(self):
         node = self.install(self.node(), "stage stats group writers", volumeLifecycleModes=["Ephemeral"], requiresRepublish=True,
                             tokenRequests=[{"audience": "vault"}, {"audience": "", "expirationSeconds": 600}])
-        source = {"driver": self.driver, "fsType": "xfs", "nodePublishSecretRef": {"name": self.secret("own")["name"]}}
+        source = {"driver": self.driver, "fsType": "xfs", "nodePublishSecretRef": {"name": self.secret("own")["name"]},
+                  "volumeAttributes": {"secretFile": "key"}}
         self.start_writer("inline", node, [{"name": "data", "csi": source}], securityContext={"fsGroup": 2000})
         uid = self.wait_for_pod("inline")["metadata"]["uid"]
         call = self.array.calls("NodePublishVolume")[0]
@@ -186,14 +188,17 @@ class CSIVolumes(NodeCase):
                          dict.fromkeys(["vault", ""], {"token", "expirationTimestamp"}))
         self.assertEqual(call, {
             "id": "csi-" + sha256(uid + "data"), "path": f"{ROOT}/pods/{uid}/volumes/kubernetes.io~csi/data/mount",
-            "capability": {"mount": {"fs_type": "xfs", "group": "2000"}, "mode": {"code": 7}}, "context": {},
-            "secrets": {"key": "own"}})
+            "capability": {"mount": {"fs_type": "xfs", "group": "2000"}, "mode": {"code": 7}},
+            "context": {"secretFile": "key"}, "secrets": {"key": "own"}})
         self.assertEqual(self.exec("inline", "stat -c %g /data"), "0\n")
         self.start_writer("persistent", node, self.claim("disk"))
         self.wait_for_event("persistent", "FailedMount", f'volume mode "Persistent" not supported by driver {self.driver}')
         with self.array.fault("NodePublishVolume", call["id"], "UNAVAILABLE"):
             wait_until("it is published again", lambda: len(self.array.calls("NodePublishVolume")) > 1)
             wait_until("it is measured although that fails", lambda: len(self.array.calls("NodeGetVolumeStats")) > 1)
+            self.api.patch("Secret", "own", {"data": {"key": base64.b64encode(b"rotated").decode()}}, self.namespace)
+        wait_until("a republish succeeds, and the pod sees its result",
+                   lambda: self.exec("inline", "cat /data/key /data/log") == "rotatedinline\n")
         again = self.array.calls("NodePublishVolume")[1]
         self.assertEqual(json.loads(again["context"]["csi.storage.k8s.io/serviceAccount.tokens"]), tokens)
         self.delete_pod("inline")

@@ -85,6 +85,9 @@ def publish(request):
         return bind(f"/dev/{request.id}", request.path)
     require(not request.staging or request.staging in mounts(), f"{request.id} is published but not staged")
     source = files(request)
+    # Like a secret store's driver, it refreshes a file at each publish.
+    if "secretFile" in request.context:
+        (source / request.context["secretFile"]).write_text(request.secrets["key"])
     target.mkdir(exist_ok=True)
     bind(request.staging or source, request.path)
 
