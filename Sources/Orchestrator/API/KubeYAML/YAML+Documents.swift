@@ -51,10 +51,7 @@ extension YAML {
     // As in kubectl, `---` at the start of a line separates documents, whatever the context.
     for (index, line) in bytes.split(separator: lineFeed, omittingEmptySubsequences: false).enumerated() {
       if line.starts(with: "---".utf8), line.dropFirst(3).first.map({ " \t#".utf8.contains($0) }) ?? true {
-        // Directives such as `%YAML 1.1` belong to the dashes below them.
-        parts[parts.count - 1].lines = parts[parts.count - 1].lines.map { above in
-          above.starts(with: "%YAML ".utf8) || above.starts(with: "%TAG ".utf8) ? [] : above
-        }
+        blankDirectives(endOf: &parts[parts.count - 1].lines)
         parts.append((index + 1, [line.dropFirst(3).drop { blanks.contains($0) }]))
       } else {
         parts[parts.count - 1].lines.append(line)
@@ -70,6 +67,17 @@ extension YAML {
       if size > maximumBytes { throw FileFailure(line: first, problem: "the documents exceed \(maximumBytes) bytes") }
     }
     return found
+  }
+
+  /// Directives such as `%YAML 1.1` belong to the dashes below them. Further up, such a line may be part of a string.
+  private static func blankDirectives(endOf lines: inout [ArraySlice<UInt8>]) {
+    for index in lines.indices.reversed() {
+      if lines[index].starts(with: "%YAML ".utf8) || lines[index].starts(with: "%TAG ".utf8) {
+        lines[index] = []
+      } else if let start = lines[index].first(where: { !blanks.contains($0) }), start != UInt8(ascii: "#") {
+        return
+      }
+    }
   }
 
   /// The one document of a file of settings; null where it has none.

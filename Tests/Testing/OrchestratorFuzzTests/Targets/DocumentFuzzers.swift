@@ -71,6 +71,10 @@ enum YAMLFuzzer: Fuzzer {
     }
     // A byte order mark or UTF-16 belongs at a file's start only.
     guard file.allSatisfy({ $0 != 0 && $0 != 0xEF && $0 < 0xFE }) else { return true }
+    // Dashes turn a last line with a percent sign into their directive.
+    let lines: [ArraySlice<UInt8>] = file.split { $0 == 0x0A || $0 == 0x0D }
+    let last: ArraySlice<UInt8>? = lines.last { $0.first { $0 != 0x20 && $0 != 0x09 } ?? 0x23 != 0x23 }
+    guard last?.first != UInt8(ascii: "%") else { return true }
     invariant(documents(in: file + "---\n".utf8 + file) == values + values, "documents aren't split at the dashes")
     guard !file.contains(0x0D) else { return true }
     invariant(documents(in: file.flatMap { $0 == 0x0A ? [0x0D, 0x0A] : [$0] }) == values, "CRLF changes a document")
