@@ -91,10 +91,11 @@ import Testing
     let version: String? = try publish("old", as: keys, isOfEarlierRelease ? NestedMounts() : nested)
     #expect(try publish("old", as: keys, nested) == version)
     #expect(Disk.kind(volume + "/d") == (isOfEarlierRelease ? .link : .directory))
-    if isOfEarlierRelease { return }
-    try Disk.makeDirectories(volume + "/d/over")
+    // An earlier release's link leads into the current version, which an update removes with its mount point.
+    if !isOfEarlierRelease { try Disk.makeDirectories(volume + "/d/over") }
     _ = try publish("new", as: Array(keys.dropFirst()), nested)
-    #expect(Disk.names(in: volume + "/d") == ["e", "kept", "over"] && Disk.kind(volume + "/d/over") == .directory)
+    #expect(Disk.names(in: volume + "/d") == ["e", "kept", "over"])
+    #expect(Disk.kind(volume + "/d/over") == (isOfEarlierRelease ? .file : .directory))
     #expect(Disk.readLine(volume + "/d/kept") == "new" && Disk.readLine(volume + "/d/e/deep") == "new")
   }
 

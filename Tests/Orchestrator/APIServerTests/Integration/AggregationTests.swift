@@ -215,6 +215,7 @@ struct AggregationTests {
     #expect(
       forwarded.headers.map { "\($0.name): \($0.value)" } == [
         "accept: application/json", "x-forwarded-proto: https", "x-forwarded-uri: /apis/a.b/v1/a%2Fb",
+        "x-forwarded-host: here",
         "x-remote-user: jane", "x-remote-uid: 7", "x-remote-group: a", "x-remote-group: b", "x-remote-extra-x%2Fy: 1",
       ])
   }

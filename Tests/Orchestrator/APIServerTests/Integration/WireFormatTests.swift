@@ -50,6 +50,17 @@ struct WireFormatTests {
     }
   }
 
+  @Test("an update drops a client's selfLink")
+  func selfLink() async throws {
+    try await ServerFixture.with { server, _ in
+      try await server.post(Self.maps, #"{"metadata":{"name":"a"}}"#)
+      let body = #"{"metadata":{"name":"a","selfLink":"/a"},"data":{"k":"v"}}"#
+      let answer = try await server.ask(Self.maps + "/a", "-X PUT -H 'Content-Type: application/json' -d '\(body)'")
+      let map = try Value(json: answer.body)
+      #expect(map["data"] == ["k": "v"] && !map["metadata"].has("selfLink"))
+    }
+  }
+
   @Test("each group's Event is in its own form, though they are one object")
   func convertedForms() async throws {
     try await ServerFixture.with { server, _ in

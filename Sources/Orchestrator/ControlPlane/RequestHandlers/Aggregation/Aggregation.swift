@@ -144,9 +144,11 @@ package final class Aggregation: Sendable {
     var headers = request.fields.fields.map { (name: $0.name.lowercased(), value: $0.value) }
     headers.removeAll {
       ownFields.contains($0.name) || $0.name.hasPrefix("x-remote-")
-        || $0.name.hasPrefix("impersonate-") || ["x-forwarded-proto", "x-forwarded-uri"].contains($0.name)
+        || $0.name.hasPrefix("impersonate-")
+        || ["x-forwarded-proto", "x-forwarded-uri", "x-forwarded-host"].contains($0.name)
     }
     headers += [("x-forwarded-proto", "https"), ("x-forwarded-uri", path)]
+    if let host: String = request.fields["Host"] { headers.append(("x-forwarded-host", host)) }
     // The other server's audit log names the client's address, and the same request as this one's.
     let peer: String = request.connection.peerAddress
     if let colon = peer.lastIndex(of: ":") {

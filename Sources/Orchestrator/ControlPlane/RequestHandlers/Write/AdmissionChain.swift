@@ -179,6 +179,7 @@ package final class AdmissionChain: Sendable {
     // Keep managedFields: some subresources start from the old object and copy only their own part of the new one.
     let managers = object["metadata"]["managedFields"]
     defer { object["metadata"]["managedFields"] = managers }
+    object["metadata"].remove("selfLink")
     if write.subresource == "finalize" {
       // Only the namespace's finalizers may change here.
       let finalizers = object["spec"]["finalizers"]
