@@ -115,9 +115,15 @@ class Definition:
     def change(self):
         """Makes one or more changes, and returns the spec as it was."""
         old = copy.deepcopy(self.spec)
-        while self.spec == old or self.random.random() < 0.4:
+        while self.spec == old or self.random.random() < 0.4 or self.is_refused_by_kubernetes_alone():
             self.random.choice(self.CHANGES)(self)
         return old
+
+    def is_refused_by_kubernetes_alone(self):
+        """kube-apiserver refuses versions that have the same selectable fields, but different schemas."""
+        versions = self.spec["versions"]
+        return all("selectableFields" in version for version in versions) and any(
+            version["schema"] != versions[0]["schema"] for version in versions)
 
     def content(self, name, only_known=False):
         """A random `spec` for an object in a version. Unless `only_known`, it may have fields that the schema lacks."""

@@ -102,6 +102,7 @@ struct ChangingDefinitionTests {
       try await pruning(kind("Widget"))
       try await stranded(kind("Database"))
       try await watches(kind("Cache"))
+      try await newRule(kind("Lamp"))
       try await policies(kind("Crate"))
       try await listedItems(kind("Route"))
       try await failedCleanup(kind("Vault"))
@@ -110,6 +111,15 @@ struct ChangingDefinitionTests {
     await webhook.stop()
     await server.stop()
     if let failure { throw failure }
+  }
+
+  private func newRule(_ kind: Kind) async throws {
+    try await kind.define(["v2": ["size": Self.number]])
+    _ = try await kind.client.create(kind.type("v2"), kind.object("v2", ["size": 7]))
+    try await kind.define(["v2": ["size": ["type": "integer", "x-kubernetes-validations": [["rule": "self != 7"]]]]])
+    let patch = #"-X PATCH -H 'Content-Type: application/merge-patch+json' -d '{"metadata":{"labels":{"a":"b"}}}'"#
+    let answer = try await kind.server.ask("/apis/example.com/v2/\(kind.plural)/a", patch)
+    #expect(answer.status == 200 && answer.field("warning")?.contains("failed rule: self != 7") == true)
   }
 
   private func migration(_ kind: Kind, _ webhook: Value) async throws {

@@ -53,14 +53,19 @@ struct CustomResourceStrategy: ResourceStrategy {
     validate(object, from: old, isStatusOnly: true)
   }
 
-  private func validate(_ object: Value, from old: Value?, isStatusOnly: Bool = false) -> [FieldError] {
+  /// - Parameter warn: gets the rules that fail for unchanged values, which don't stop an update.
+  func validate(
+    _ object: Value, from old: Value?, isStatusOnly: Bool = false, warn: ([String]) -> Void = { _ in }
+  ) -> [FieldError] {
     let errors =
       schemaProblems(object, from: old, isStatusOnly: isStatusOnly) + replicaProblems(object, from: old)
       + selectorProblems(object, from: old)
     guard let rules = rules.value else { return errors }
     // Rules rely on what the schema says.
     guard errors.contains(where: \.hidesOthers) else {
-      return errors + rules.validate(object, from: old ?? .null)
+      let (failed, tolerated): ([FieldError], [FieldError]) = rules.validate(object, from: old ?? .null)
+      if !tolerated.isEmpty { warn(tolerated.map(\.description)) }
+      return errors + failed
     }
     return errors + [
       .invalid(

@@ -43,15 +43,17 @@ final class SchemaRules: Sendable {
   /// What is wrong with an object by the rules.
   ///
   /// - Parameter old: what it was before; null for a new one.
-  func validate(_ object: Value, from old: Value) -> [FieldError] {
+  /// - Returns: the errors, and the failures in values that the update leaves as they are.
+  func validate(_ object: Value, from old: Value) -> (errors: [FieldError], tolerated: [FieldError]) {
     var judgement = Judgement()
     let pair = Pair(new: object, old: old.isNull ? nil : old, schema: schema)
     judge(object, old: pair.old, unchanged: pair, .root, &judgement)
-    return judgement.errors.all
+    return (judgement.errors.all, judgement.tolerated.all)
   }
 
   fileprivate struct Judgement {
     var errors: FieldErrors = FieldErrors()
+    var tolerated: FieldErrors = FieldErrors()
     var budget = Limits.budget
     /// The budget is used up; what has been found stands.
     var isOver = false
@@ -124,6 +126,8 @@ final class SchemaRules: Sendable {
         let message = message(of: rule, variables, &judgement)
         if rule.isTransition || !pair.isUnchanged {
           judgement.errors.append(rule.error(path, shown, message))
+        } else {
+          judgement.tolerated.append(rule.error(path, shown, message))
         }
       case .failure(let problem):
         judgement.errors.append(.invalid(path, shown, problem.text(for: rule)))

@@ -154,6 +154,7 @@ extension ResourceDefinition {
     object["metadata"]["generation"] = before["generation"]
     if object["metadata"]["uid"].isEmpty { object["metadata"]["uid"] = before["uid"] }
     object["metadata"]["creationTimestamp"] = before["creationTimestamp"]
+    object["metadata"].remove("selfLink")
     for key in ["name", "namespace"] where object["metadata"][key].isEmpty {
       object["metadata"][key] = before[key]
     }
@@ -195,16 +196,21 @@ extension ResourceDefinition {
       MetadataValidation.validate(object, resource: self) + strategy.validate(object), object)
   }
 
+  /// - Parameter warn: gets the warnings for the client.
   /// - Throws: 422 with every problem of a changed object.
   public func validateUpdate(
-    _ object: Value, from old: Value, subresource: String? = nil
+    _ object: Value, from old: Value, subresource: String? = nil, warn: ([String]) -> Void = { _ in }
   ) throws(StatusError) {
     let metadata = MetadataValidation.validateUpdate(object, from: old, resource: self)
+    if structure != nil, let custom = strategy as? CustomResourceStrategy {
+      let errors: [FieldError] = custom.validate(object, from: old, isStatusOnly: subresource != nil, warn: warn)
+      return try report(metadata + errors, object)
+    }
     func problems(from old: Value) -> [FieldError] {
       subresource != nil ? strategy.validateStatusUpdate(object, from: old) : strategy.validateUpdate(object, from: old)
     }
     var errors = problems(from: old)
-    if !errors.isEmpty, structure == nil {
+    if !errors.isEmpty {
       // An earlier release may have stored the object in another form, and by fewer rules. What the stored object
       // already has wrong doesn't stop an update: else nobody could scale it or remove its finalizers.
       let old = subresource == nil ? current(old) : old

@@ -108,7 +108,8 @@ package final class AdmissionChain: Sendable {
           try write.resource.validate(state.object)
         } else {
           try write.resource.validateUpdate(
-            state.object, from: state.old, subresource: write.subresource.isEmpty ? nil : write.subresource)
+            state.object, from: state.old, subresource: write.subresource.isEmpty ? nil : write.subresource,
+            warn: { write.options.warnings?.add($0) })
         }
       case .timeZoneValidation:
         try Admission.checkTimeZone(of: state.object, write.resource)
@@ -179,7 +180,6 @@ package final class AdmissionChain: Sendable {
     // Keep managedFields: some subresources start from the old object and copy only their own part of the new one.
     let managers = object["metadata"]["managedFields"]
     defer { object["metadata"]["managedFields"] = managers }
-    object["metadata"].remove("selfLink")
     if write.subresource == "finalize" {
       // Only the namespace's finalizers may change here.
       let finalizers = object["spec"]["finalizers"]
