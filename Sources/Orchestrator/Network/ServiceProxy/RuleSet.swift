@@ -13,11 +13,16 @@ public struct RuleSet: Equatable, Sendable {
   public var ports: [String: ServicePort] = [:]
   /// Where services' addresses come from, as `10.96.0.0/12`; none is part of another. Empty: nothing is known.
   public private(set) var serviceNetworks: [String] = []
+  /// The ranges that are left out of `serviceNetworks`, because this node or its pods have addresses in them.
+  private(set) var conflictingNetworks: [String] = []
 
   public init() {}
 
-  /// - Parameter blocks: ServiceCIDR objects, which may overlap. The kernel's sets of networks may not.
-  public init(_ ports: some Sequence<ServicePort>, blocks: [Value] = []) {
+  /// - Parameters:
+  ///   - blocks: ServiceCIDR objects, which may overlap. The kernel's sets of networks may not.
+  ///   - node: this node's object. A range that covers the node or its pods is left out: dropping the range's unused
+  ///     addresses would cut the node off, also from the news that the range was deleted.
+  public init(_ ports: some Sequence<ServicePort>, blocks: [Value] = [], node: Value = .null) {
     for port in ports { self.ports[port.id] = port }
     // A ClusterIP stays with its Service, whichever other Service names it as an external address.
     let exposed = self.ports.filter { !$0.value.externalAddresses.isEmpty }
@@ -25,8 +30,16 @@ public struct RuleSet: Equatable, Sendable {
     for id in exposed.keys { self.ports[id]?.externalAddresses.removeAll(where: clusterIPs.contains) }
     let networks = blocks.flatMap { $0["spec"]["cidrs"].strings }.compactMap { CIDR($0)?.masked }
       .sorted { $0.prefixLength < $1.prefixLength }
+    let own: [IPAddress] = node["status"]["addresses"].elements.compactMap { IPAddress($0["address"].string ?? "") }
+    let pods: [CIDR] = node["spec"]["podCIDRs"].strings.compactMap { CIDR($0) }
     var widest: [CIDR] = []
-    for network in networks where !widest.contains(where: { $0.contains(network) }) { widest.append(network) }
+    for network in networks {
+      if own.contains(where: { network.contains($0) }) || pods.contains(where: network.overlaps) {
+        conflictingNetworks.append(network.description)
+      } else if !widest.contains(where: { $0.contains(network) }) {
+        widest.append(network)
+      }
+    }
     serviceNetworks = widest.map(\.description).sorted()
   }
 

@@ -231,7 +231,12 @@ public final class ServiceRouter: Sendable {
       }
       isFirstRound = false
       if !held.isEmpty { noteAfterHold(held) }
-      let rules = RuleSet(ports.values.joined(), blocks: blocks.list())
+      let rules = RuleSet(ports.values.joined(), blocks: blocks.list(), node: node)
+      for range in rules.conflictingNetworks where written?.conflictingNetworks.contains(range) != true {
+        log.warning(
+          "the ServiceCIDR {range} covers addresses of this node or its pods; delete it",
+          metadata: ["range": "\(range)"])
+      }
       if isInDoubt.exchange(false, ordering: .sequentiallyConsistent), let old = written, await !keeper.isIntact(old) {
         log.warning("the nftables rules were removed externally; rewriting them")
         written = nil
