@@ -64,8 +64,8 @@ import Testing
   private static func time(_ second: Int64) -> String { "'\(Timestamp(secondsSinceEpoch: second))'" }
 
   @Test func anApplicationThatKeepsCrashingFailsAlsoWhileItRuns() throws {
-    func crashed(times: Int, reason: String = "Error") throws -> [Value] {
-      let run = "{exitCode: 1, reason: \(reason), startedAt: \(Self.time(0)), finishedAt: \(Self.time(50))}"
+    func crashed(times: Int, reason: String = "Error", code: Int = 1) throws -> [Value] {
+      let run = "{exitCode: \(code), reason: \(reason), startedAt: \(Self.time(0)), finishedAt: \(Self.time(50))}"
       let container = "{restartCount: \(times), state: {running: {}}, lastState: {terminated: \(run)}}"
       return try deployment(
         ready: 1, pod: "{conditions: [{type: Ready, status: 'True'}], containerStatuses: [\(container)]}")
@@ -74,6 +74,12 @@ import Testing
       try [60, 349, 350].map { verdict(try crashed(times: 2), after: $0) } == ["failing web", "failing web", "healthy"])
     #expect(try verdict(crashed(times: 1), after: 60) == "healthy")
     #expect(try verdict(crashed(times: 2, reason: "Unknown"), after: 60) == "healthy")
+    // Two changes of the image explain two stops, but neither an error nor further stops.
+    for (times, code, expected) in [(2, 0, "healthy"), (2, 1, "failing web"), (4, 0, "failing web")] {
+      var objects = try crashed(times: times, code: code)
+      objects[2]["metadata"]["generation"] = 3
+      #expect(verdict(objects, after: 60) == expected)
+    }
   }
 
   @Test(arguments: [

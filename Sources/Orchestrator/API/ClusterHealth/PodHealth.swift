@@ -54,7 +54,9 @@ public struct PodHealth: Sendable {
       deadline == nil ? [] : (spec["initContainers"].elements + spec["containers"].elements).map(Self.startupTime)
     allowance = Self.grace + (pod.isBeingDeleted ? .seconds(stopping) : startups.max() ?? .zero)
     isTimedByNode = deadline != nil && !pod.isBeingDeleted && pod.condition("Ready") != nil
-    let crash: Timestamp? = pod.object["status"]["containerStatuses"].elements.compactMap(Self.lastCrash).max()
+    let edits: Int64 = max(pod.object["metadata"]["generation"].integer ?? 1, 1) - 1
+    let crash: Timestamp? = pod.object["status"]["containerStatuses"].elements
+      .compactMap { Self.lastCrash($0, edits: edits) }.max()
     // A run that is older than the pod's sandbox was ended with the former one, as by `martlet down`.
     let sandbox: Timestamp? = pod.condition("PodReadyToStartContainers")?["lastTransitionTime"].timestamp
     if let crash, crash >= sandbox ?? crash, !pod.isFinished, !pod.isBeingDeleted {
@@ -83,9 +85,13 @@ public struct PodHealth: Sendable {
   static func isLost(_ run: Value) -> Bool { run["reason"].string?.hasSuffix("Unknown") == true }
 
   /// The end of a container's last run, if that was a short one and not its first.
-  private static func lastCrash(_ status: Value) -> Timestamp? {
+  ///
+  /// - Parameter edits: how often the pod's spec was changed. Each change may have stopped the container once.
+  private static func lastCrash(_ status: Value, edits: Int64) -> Timestamp? {
     let run: Value = status["lastState"]["terminated"]
-    guard status["restartCount"].integer ?? 0 >= 2, status["state"].has("running"),
+    // A container that is stopped exits normally, or by SIGKILL or SIGTERM.
+    let mayBeStopped: Bool = [0, 137, 143].contains(run["exitCode"].integer) && run["reason"] != "OOMKilled"
+    guard max(status["restartCount"].integer ?? 0, 0) - (mayBeStopped ? edits : 0) >= 2, status["state"].has("running"),
       !isLost(run), let start = run["startedAt"].timestamp,
       let end = run["finishedAt"].timestamp, end.since(start) < crashMemory
     else { return nil }
