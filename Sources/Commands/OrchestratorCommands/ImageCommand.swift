@@ -97,6 +97,14 @@ struct ImageCommand: ParsableCommand {
             .caused(by: error)
         }
       }
+      // A `docker save` archive has other digests than its registry, so such a name can't be refused.
+      if let named: Digest = name.flatMap({ ImageName($0) })?.digest, let image: Image = images.first,
+        ![image.manifest, image.index].contains(named)
+      {
+        printError(
+          "martlet: warning: the image's digest is \(image.index ?? image.manifest), but pods that ask for \(named) "
+            + "will now run it; if that is a mistake, run 'martlet image remove \(image.names.joined(separator: " "))'")
+      }
       guard LogFormat.current == .text else {
         // For the log of `martlet up`.
         for image in images {

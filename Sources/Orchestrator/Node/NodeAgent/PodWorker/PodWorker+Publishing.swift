@@ -60,6 +60,14 @@ extension PodWorker {
       mustPublish = false
       return true
     } catch {
+      if environment.api is MirrorPods, let refusal = error as? StatusError, refusal.code == 403,
+        refusal.message != mirrorRefusal
+      {
+        mirrorRefusal = refusal.message
+        environment.logger.warning(
+          "static pod {pod} is not shown in the API, which refuses its mirror pod: {error}",
+          metadata: ["pod": "\(pod.namespace)/\(pod.name)", "error": "\(refusal.message)"])
+      }
       // An API server that is away comes back. One that finds the status invalid goes on doing so.
       environment.logger.log(
         level: (error as? StatusError)?.code == 422 ? .warning : .debug,

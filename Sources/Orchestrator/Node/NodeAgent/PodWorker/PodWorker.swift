@@ -110,6 +110,8 @@ actor PodWorker {
   var lastPublication: (given: Value, stored: Value)?
   /// The status that was decided last, whether or not the API has it.
   var decidedStatus: Value = .null
+  /// Why the API last refused this static pod's mirror. The same refusal is logged once.
+  var mirrorRefusal: String?
   /// When the last publication failed; nil if it succeeded.
   var failedPublication: MonotonicTime?
   /// Whether the object's status may not be the API's.
