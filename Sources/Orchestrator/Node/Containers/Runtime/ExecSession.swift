@@ -87,11 +87,13 @@ extension CrunRuntime {
     var request: ExecRequest = ExecRequest(command)
     request.endsWithChildren = true
     let session = try await execute(id, request)
+    let streams: [ByteStream] = [session.output, session.error].compactMap(\.self)
     let output = OutputCollector(limit: outputLimit)
     return try await withThrowingTaskGroup(of: ExecEnd?.self) { group in
-      for stream in [session.output, session.error].compactMap(\.self) {
+      for stream in streams {
         group.addTask {
           while let piece = try? await stream.read() { output.add(piece) }
+          output.endedStreams.add(1, ordering: .sequentiallyConsistent)
           return nil
         }
       }
@@ -109,7 +111,9 @@ extension CrunRuntime {
           guard let end = result else { continue }
           // What it printed last may still be on its way; what others in the container keep open is not
           // waited for.
-          for _ in 0..<20 where !session.isDrained { try? await Task.sleep(for: .milliseconds(5)) }
+          for _ in 0..<20 where output.endedStreams.load(ordering: .sequentiallyConsistent) < streams.count {
+            try? await Task.sleep(for: .milliseconds(5))
+          }
           return (end, output.bytes)
         }
         return (.failed("no exit status"), output.bytes)
@@ -121,12 +125,9 @@ extension CrunRuntime {
   }
 }
 
-extension ExecSession {
-  /// Whether all output has been read to its end.
-  var isDrained: Bool { [output, error].compactMap(\.self).allSatisfy(\.hasEnded) }
-}
-
 private final class OutputCollector: Sendable {
+  /// Counted by the readers, because a stream that has ended may still hold its last piece.
+  let endedStreams: Atomic<Int> = Atomic(0)
   private let state = Mutex<[UInt8]>([])
   private let limit: Int
   init(limit: Int) { self.limit = limit }
