@@ -93,9 +93,6 @@ public final class ByteStream: Sendable {
     channel.setOption(.autoRead, value: true).whenComplete { _ in }
   }
 
-  /// Whether the other side has ended its direction, or everything has ended.
-  public var hasEnded: Bool { pieces.hasEnded }
-
   private final class Handler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

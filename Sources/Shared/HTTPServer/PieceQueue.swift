@@ -37,8 +37,6 @@ final class PieceQueue: Sendable {
   /// Whether somebody waits for the next piece.
   var isAwaited: Bool { state.withLock { $0.reader != nil } }
 
-  var hasEnded: Bool { state.withLock { $0.end != nil } }
-
   func add(_ piece: [UInt8]) {
     let reader = state.withLock { state in
       defer { state.reader = nil }
