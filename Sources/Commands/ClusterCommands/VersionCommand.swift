@@ -15,6 +15,15 @@ struct VersionCommand: ParsableCommand {
     commandName: "version", abstract: "Show the cluster's versions, raise that of Kubernetes, or finalize an upgrade.",
     subcommands: [Show.self, Raise.self, Finalize.self], defaultSubcommand: Show.self)
 
+  /// The first release that serves a version, where earlier releases can still read the store's files.
+  private static let firstReleases: [String: String] = ["1.37": "0.4"]
+
+  /// Prints how far the version limits going back. The store's feature level says nothing about that.
+  private static func printOldestRelease(for served: String) {
+    guard let release: String = firstReleases[served] else { return }
+    print("Releases before \(release) can't serve \(served), so you can't go back to them.")
+  }
+
   struct Show: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
       commandName: "show",
@@ -36,6 +45,7 @@ struct VersionCommand: ParsableCommand {
       }
       let (served, newest): (String, String) = (report["version"].string ?? "", report["newestVersion"].string ?? "")
       print("The cluster serves Kubernetes \(served).")
+      printOldestRelease(for: served)
       if !report["obstacles"].isEmpty {
         let title: String = served == newest ? "Not all machines are known to serve it:" : "Not ready for \(newest):"
         print(([title] + report["obstacles"].strings).joined(separator: "\n  "))
@@ -64,6 +74,7 @@ struct VersionCommand: ParsableCommand {
         try await $0.post("\(VersionEndpoint.path)?to=\(version)")
       }
       print("The cluster serves Kubernetes \(answer["version"].string ?? ""). Running nodes follow within 20 seconds.")
+      printOldestRelease(for: version.description)
     }
   }
 

@@ -65,6 +65,8 @@ class Operator(Day):
         self.virtual_ip = self.site.network.addresses(200)[0]
         # A first machine with one store member starts sooner than one with the default three.
         self.port_flags = ["--store-ports=2379"] if self.chance(0.7) else []
+        # Going back needs a version of Kubernetes that the older release serves.
+        self.version_flags = ["--emulated-version=1.36"] if self.options.older_binary else []
         self.numbers = itertools.count(1)
         # The machines that are to be in the cluster, in the order in which they joined, and the one that isn't.
         self.hosts: list[DayHost] = []
@@ -232,7 +234,7 @@ class Operator(Day):
             self.clients.untouched_since = None
 
     def install(self, name: str, role: Role = Role.SERVER) -> DayHost:
-        host = DayHost(self.site.add(name), self.build, role, self.port_flags)
+        host = DayHost(self.site.add(name), self.build, role, [*self.port_flags, *self.version_flags])
         if self.clients:
             self.clients.add(host)
         return host

@@ -12,7 +12,7 @@ from harness import wait_until
 
 from .case import NAMESPACE, Case, quick, wait_for_pod
 
-PROCESS = ["process_cpu_seconds_total", "process_resident_memory_bytes", "kubernetes_build_info git_version=v1.36.0"]
+PROCESS = ["process_cpu_seconds_total", "process_resident_memory_bytes", "kubernetes_build_info git_version=v1.37.0"]
 CLIENT = [*PROCESS, "rest_client_requests_total code=200 method=GET", "rest_client_request_duration_seconds_count verb=GET"]
 # Scheme, port, and the series that must be above zero: a name, then the labels by which rules select.
 JOBS = {
@@ -90,7 +90,7 @@ class Monitoring(Case):
         self.host.kubectl("create", "clusterrolebinding", "pages", "--clusterrole=system:kubelet-api-admin",
                           f"--serviceaccount={NAMESPACE}:default")
         for job in JOBS.keys() - {"store"}:
-            self.assertIn("Emulation version: 1.36\n", self.scrape(job, "/statusz"), job)
+            self.assertIn("Emulation version: 1.37\n", self.scrape(job, "/statusz"), job)
             self.assertIn("\nlog-level=info\n", self.scrape(job, "/flagz"), job)
 
     @quick

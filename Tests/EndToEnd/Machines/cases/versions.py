@@ -23,7 +23,7 @@ class Versions(Case):
         a, b, c, worker, fresh = (self.cluster.install(name) for name in ("a", "b", "c", "worker", "fresh"))
         a.flags.append("--emulated-version=1.34")
         self.cluster.found(a)
-        refusal = command(b, *a.join_command("--control-plane")[1:], "--emulated-version=1.36")
+        refusal = command(b, *a.join_command("--control-plane")[1:], "--emulated-version=1.37")
         self.assertIn("the cluster serves Kubernetes 1.34: join without", refusal)
         self.cluster.join(b)
         self.cluster.join(c)
@@ -34,14 +34,16 @@ class Versions(Case):
         self.assertIn(f"{a.address}:2380 is down", command(b, "version", "raise"))
         a.flags.pop()
         a.up()
-        self.assertIn("serves Kubernetes 1.34.\nAll machines can serve 1.36", command(a, "version"))
+        self.assertIn("serves Kubernetes 1.34.\nAll machines can serve 1.37", command(a, "version"))
         snapshot = fresh.machine.disk / "snapshot.tar"
         a.martlet("snapshot", "save", a.machine.disk / snapshot.name, "--data-dir", a.data)
         snapshot.write_bytes((a.machine.disk / snapshot.name).read_bytes())
 
         before = worker.containers(), worker.part("node"), c.part("apiserver")
-        self.assertIn("serves Kubernetes 1.36", command(b, "version", "raise"))
-        wait_until("all machines follow", lambda: {"v1.36.0"} == {served(host) for host in (a, b, c)} | {
+        raised = command(b, "version", "raise")
+        self.assertIn("serves Kubernetes 1.37", raised)
+        self.assertIn("Releases before 0.4 can't serve 1.37", raised)
+        wait_until("all machines follow", lambda: {"v1.37.0"} == {served(host) for host in (a, b, c)} | {
             node["status"]["nodeInfo"]["kubeletVersion"] for node in a.api.items("Node")})
         self.assertEqual((worker.containers(), worker.part("node"), c.part("apiserver")), before)
         self.assertEqual(a.api.get("Pod", "back", NAMESPACE)["status"]["containerStatuses"][0]["restartCount"], 0)

@@ -62,6 +62,18 @@ struct ClusterVersionTests {
     #expect(found.count == expected.count && zip(found, expected).allSatisfy { $0.contains($1) }, "\(found)")
   }
 
+  @Test func `waits with 1.37 for the machines of a release that knows 1.36`() {
+    let builds: ClusterBuilds = ClusterBuilds(
+      servers: ["new": ["newestVersion": "1.37"], "released": ["newestVersion": "1.36"]], members: [],
+      nodes: ["v1.36.0", "v1.37.0"].map { (newest: Value) in
+        NodeView(["metadata": ["name": newest], "status": status(newest: newest)])
+      })
+    #expect(builds.obstacles(to: .v136) == [])
+    #expect(
+      builds.obstacles(to: .v137).map { $0.prefix { $0 != ":" } }
+        == ["the API server released runs an older build", "the node v1.36.0 runs an older build"])
+  }
+
   @Test func `rises on all servers while they run, and then keeps older builds out`() async throws {
     try await ServerFixture.with(store) { _, admin in
       let refusal = try await statusOfRefusal { try await admin.post("/martlet/version?to=1.36") }

@@ -2,6 +2,7 @@ import Foundation
 import HTTPServer
 import KubeAPI
 import KubeClient
+import KubeKinds
 import KubeSchema
 import Primitives
 import Synchronization
@@ -22,6 +23,21 @@ struct WireFormatTests {
     let bytes = Array(event)
     return try ProtobufObject.decode(
       Array(bytes[try #require(bytes.firstRange(of: ProtobufObject.magic)).lowerBound...]))
+  }
+
+  @Test func `a newer client's field is unknown in JSON, and ignored in protobuf`() throws {
+    let kind: GroupVersionKind = GroupVersionKind(group: "storage.k8s.io", version: "v1", kind: "CSINode")
+    let resource: ResourceDefinition = try #require(Scheme.builtIn(at: .v136).resource(for: kind))
+    let form: ProtobufForm = try #require(ProtobufForm(kind))
+    let json: [UInt8] = Array(#"{"metadata":{"name":"n"},"spec":{},"status":{}}"#.utf8)
+    for (type, bytes) in [("application/json", json), (Self.protobuf, form.body(form.message(json: json)))] {
+      let request: HTTPRequest = HTTPRequest(
+        method: "POST", target: try #require(RequestTarget("/")), fields: ["Content-Type": type], body: bytes,
+        connection: ConnectionFacts(peerAddress: "", isSecure: true, clientCertificate: nil))
+      let body = try RequestHandlers.RequestBody(request, of: resource)
+      #expect(!body.value.has("status"))
+      #expect(body.unknown == (type == Self.protobuf ? [] : ["status"]))
+    }
   }
 
   @Test("protobuf says what JSON says: objects, lists, reviews, errors, events")

@@ -42,6 +42,10 @@ struct PublishedSchemaTests {
       compare(definition.value, theirs, definition.key, &differences)
     }
     #expect(ours.members.count > 290)
+    // 1.37 turned this list into a map, and the table keeps a field's first form. Writes drop it in every version.
+    let reshaped: String = "io.k8s.api.core.v1.PodStatus.nodeAllocatableResourceClaimStatuses: x-kubernetes-"
+    #expect(differences.count { $0.hasPrefix(reshaped) } == (version < .v137 ? 0 : 4))
+    differences.removeAll { $0.hasPrefix(reshaped) }
     #expect(differences.isEmpty, "\(differences.prefix(20).joined(separator: "\n"))")
   }
 

@@ -46,6 +46,31 @@ public struct Feature: Sendable {
   public static let draPartitionableDevices: Feature = Feature(since: .v136)
   public static let draDeviceBindingConditions: Feature = Feature(since: .v136)
 
+  public static let clusterTrustBundle: Feature = Feature(since: .v137)
+  public static let clusterTrustBundleProjection: Feature = Feature(since: .v137)
+  public static let podCertificateRequest: Feature = Feature(since: .v137)
+  public static let kubeletInUserNamespace: Feature = Feature(since: .v137)
+  public static let hugepageAwareEviction: Feature = Feature(since: .v137)
+  public static let podLevelResourcesFixDefaulting: Feature = Feature(since: .v137)
+  public static let podLevelResourcesFixKubeletQOSClass: Feature = Feature(since: .v137)
+  public static let storageVersionMigrator: Feature = Feature(since: .v137)
+  public static let manifestBasedAdmissionControlConfig: Feature = Feature(since: .v137)
+  public static let excludeAdmissionWebhookVirtualResources: Feature = Feature(since: .v137)
+  public static let allowUnsafeMalformedObjectDeletion: Feature = Feature(since: .v137)
+  public static let watchListCompression: Feature = Feature(since: .v137)
+  public static let hpaScaleToZero: Feature = Feature(since: .v137)
+  public static let hpaGeneration: Feature = Feature(since: .v137)
+  public static let maxUnavailableStatefulSet: Feature = Feature(since: .v137)
+  public static let persistentVolumeClaimUnusedSinceTime: Feature = Feature(since: .v137)
+  public static let draDeviceTaintRules: Feature = Feature(since: .v137)
+  public static let volumeLimitScaling: Feature = Feature(since: .v137)
+  public static let storageCapacityScoring: Feature = Feature(since: .v137)
+  public static let nodeControllerLeaseCircuitBreaker: Feature = Feature(since: .v137)
+  public static let memoryQoS: Feature = Feature(since: .v137)
+  public static let podsAPI: Feature = Feature(since: .v137)
+  public static let seLinuxMount: Feature = Feature(since: .v137)
+  public static let nativeHistograms: Feature = Feature(since: .v137)
+
   // Changes that came without a gate.
   public static let eventsGroupInStandardRoles: Feature = Feature(since: .v135)
   public static let preferCloseDeprecation: Feature = Feature(since: .v135)
@@ -56,6 +81,10 @@ public struct Feature: Sendable {
   public static let defaultIngressClassMark: Feature = Feature(since: .v136)
   public static let nodeArchitectureColumn: Feature = Feature(since: .v136)
   public static let podResizeAdmission: Feature = Feature(since: .v136)
+  public static let resourceMetricsV1: Feature = Feature(since: .v137)
+  public static let definitionDetailColumns: Feature = Feature(since: .v137)
+  public static let resourceSlicePoolSelector: Feature = Feature(since: .v137)
+  public static let tcpTuningSafeSysctls: Feature = Feature(since: .v137)
 }
 
 extension Feature {
@@ -98,15 +127,36 @@ extension Feature {
     (draDeviceBindingConditions, "resource.v1", "Device.bindsToNode"),
     (draDeviceBindingConditions, "resource.v1", "Device.bindingConditions Device.bindingFailureConditions"),
 
+    (clusterTrustBundle, "certificates.v1", "ClusterTrustBundle"),
+    (clusterTrustBundleProjection, "core.v1", "VolumeProjection.clusterTrustBundle"),
+    (podCertificateRequest, "certificates.v1", "PodCertificateRequest"),
+    (podCertificateRequest, "core.v1", "VolumeProjection.podCertificate PodCertificateProjection.userAnnotations"),
+    (kubeletInUserNamespace, "core.v1", "NodeSystemInfo.runningInUserNamespace"),
+    (storageVersionMigrator, "storagemigration.v1", "StorageVersionMigration"),
+    (hpaGeneration, "autoscaling.v2", "HorizontalPodAutoscalerCondition.observedGeneration"),
+    (draDeviceTaintRules, "resource.v1", "DeviceTaintRule"),
+    (volumeLimitScaling, "storage.v1", "CSIDriverSpec.preventPodSchedulingIfMissing"),
+
+    (nil, "authentication.v1", "TokenRequestSpec.attestations"),
+    (nil, "batch.v1", "JobSpec.scheduling"),
     (nil, "coordination.v1", "LeaseSpec.strategy LeaseSpec.preferredHolder"),
     (nil, "core.v1", "Lifecycle.stopSignal PodSpec.workloadRef PodSpec.schedulingGroup"),
-    (nil, "core.v1", "VolumeProjection.clusterTrustBundle VolumeProjection.podCertificate"),
-    (nil, "core.v1", "PodCertificateProjection.userAnnotations VolumeMountStatus.volumeStatus"),
-    (nil, "core.v1", "PodStatus.nodeAllocatableResourceClaimStatuses"),
+    (nil, "core.v1", "PodSpec.evictionResponders NodeSpec.podPreemptionPolicy GRPCAction.mode HTTPGetAction.protocol"),
+    (nil, "core.v1", "EmptyDirVolumeSource.mode VolumeMount.bindMountOptions VolumeMountStatus.volumeStatus"),
+    (nil, "core.v1", "ConfigMapVolumeSource.defaultUser SecretVolumeSource.defaultUser KeyToPath.user"),
+    (nil, "core.v1", "DownwardAPIVolumeSource.defaultUser DownwardAPIVolumeFile.user"),
+    (nil, "core.v1", "ProjectedVolumeSource.defaultUser ServiceAccountTokenProjection.user"),
+    (nil, "core.v1", "ClusterTrustBundleProjection.user PodCertificateProjection.user"),
+    (nil, "core.v1", "PodStatus.volumeHealth PersistentVolumeClaimStatus.healthStatus"),
+    (nil, "core.v1", "PodStatus.nodeAllocatableResourceClaimStatuses NodeAllocatableResourceClaimStatus.resources"),
+    (nil, "core.v1", "NodeAllocatableResourceClaimStatus.mapping NodeAllocatableResourceClaimStatus.overhead"),
     (nil, "meta.v1", "ListMeta.shardInfo"),
     (nil, "resource.v1", "DeviceAttribute.bools DeviceAttribute.ints DeviceAttribute.strings DeviceAttribute.versions"),
-    (nil, "resource.v1", "Device.nodeAllocatableResourceMappings"),
-    (nil, "storage.v1", "CSIDriverSpec.preventPodSchedulingIfMissing"),
+    (nil, "resource.v1", "Device.nodeAllocatableResourceMappings Device.nodeAllocatableResources"),
+    (nil, "resource.v1", "ExactDeviceRequest.derivedAttributes DeviceSubRequest.derivedAttributes"),
+    (nil, "resource.v1", "ResourceSliceSpec.skipNodeOperations DeviceRequestAllocationResult.skipNodeOperations"),
+    (nil, "resource.v1", "ResourceSliceSpec.partitionTypeAttribute DeviceCounterConsumption.compatibilityGroups"),
+    (nil, "storage.v1", "CSINode.status"),
   ]
 
   /// The kinds and fields that are off in a version, as `core.v1.Volume.image`.

@@ -3,12 +3,12 @@
 /// Code asks whether a version ``has(_:)`` a feature. Only ``Feature`` knows in which version a feature arrives.
 public enum KubernetesVersion: Int, Sendable, CaseIterable, Comparable, LosslessStringConvertible {
   case v134 = 34
-  case v135, v136
+  case v135, v136, v137
 
   /// The version of a cluster that was created before clusters recorded their version.
   public static let oldest: KubernetesVersion = .v134
   /// What a new cluster serves.
-  public static let newest: KubernetesVersion = .v136
+  public static let newest: KubernetesVersion = .v137
 
   /// Reads `1.36`.
   public init?(_ text: String) {

@@ -23,7 +23,7 @@ status=@apiextensions.v1.CustomResourceDefinitionStatus;N3
 :apiextensions.v1.CustomResourceDefinitionCondition
 lastTransitionTime=t;N3
 message=s;Z;N5
-observedGeneration=l;Z;N6;V35,36
+observedGeneration=l;Z;N6;V35,36,37
 reason=s;Z;N4
 status=s!;N2
 type=s!;N1
@@ -49,7 +49,7 @@ versions=[@apiextensions.v1.CustomResourceDefinitionVersion!;Latomic;N7
 :apiextensions.v1.CustomResourceDefinitionStatus
 acceptedNames=@apiextensions.v1.CustomResourceDefinitionNames;N2
 conditions=[@apiextensions.v1.CustomResourceDefinitionCondition;Lmap;Ktype;N1
-observedGeneration=l;Z;N4;V35,36
+observedGeneration=l;Z;N4;V35,36,37
 storedVersions=[s;Latomic;N3
 :apiextensions.v1.CustomResourceDefinitionVersion
 additionalPrinterColumns=[@apiextensions.v1.CustomResourceColumnDefinition;Latomic;N6

@@ -25,7 +25,8 @@ struct TokenRequestHandler: Sendable {
       throw .internalError("no schema for TokenRequest")
     }
     var request: Value
-    do throws(SchemaError) { request = try schema.decode(body).value } catch {
+    // Later versions only add a field whose gate is off.
+    do throws(SchemaError) { request = try schema.decode(body, at: .oldest).value } catch {
       throw .undecodable(Self.tokenKind, error.message)
     }
     guard let account = try await reader.current(call) else { throw call.notFound }

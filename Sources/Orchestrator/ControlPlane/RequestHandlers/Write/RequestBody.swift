@@ -14,13 +14,16 @@ struct RequestBody: Sendable {
     "application/json", "application/yaml", ProtobufObject.mediaType,
   ]
 
-  /// Reads a body as JSON, YAML or protobuf, by its Content-Type. No type means JSON: old kubectls send none.
+  /// No Content-Type means JSON: old kubectls send none.
+  private static func mediaType(of request: HTTPRequest) -> String {
+    MediaRange.parse(request.fields.elements(of: "Content-Type")).first?.type ?? "application/json"
+  }
+
+  /// Reads a body as JSON, YAML or protobuf, by its Content-Type.
   static func parse(
     _ request: HTTPRequest, kind: GroupVersionKind
   ) throws(StatusError) -> Value.Parsed {
-    let type =
-      MediaRange.parse(request.fields.elements(of: "Content-Type")).first?.type ?? "application/json"
-    switch type {
+    switch mediaType(of: request) {
     case "application/json", "application/x-www-form-urlencoded":
       do throws(JSONError) { return try Value.parse(request.body) } catch {
         throw .unparsable(kind, error)
@@ -51,7 +54,9 @@ struct RequestBody: Sendable {
     let parsed = try Self.parse(request, kind: resource.kind)
     let decoded = try resource.decode(parsed.value)
     value = decoded.value
-    unknown = decoded.unknownFields
+    // Protobuf has no unknown fields to report: a newer client sends each struct that it knows, even an empty one.
+    let isProtobuf: Bool = !decoded.unknownFields.isEmpty && Self.mediaType(of: request) == ProtobufObject.mediaType
+    unknown = isProtobuf ? [] : decoded.unknownFields
     duplicates = parsed.duplicates
   }
 
