@@ -15,13 +15,10 @@ struct VersionCommand: ParsableCommand {
     commandName: "version", abstract: "Show the cluster's versions, raise that of Kubernetes, or finalize an upgrade.",
     subcommands: [Show.self, Raise.self, Finalize.self], defaultSubcommand: Show.self)
 
-  /// The first release that serves a version, where earlier releases can still read the store's files.
-  private static let firstReleases: [String: String] = ["1.37": "0.4"]
-
   /// Prints how far the version limits going back. The store's feature level says nothing about that.
   private static func printOldestRelease(for served: String) {
-    guard let release: String = firstReleases[served] else { return }
-    print("Releases before \(release) can't serve \(served), so you can't go back to them.")
+    guard let limit: String = KubernetesVersion(served)?.releaseLimit else { return }
+    print("Note that \(limit), so you can't go back to them.")
   }
 
   struct Show: AsyncParsableCommand {

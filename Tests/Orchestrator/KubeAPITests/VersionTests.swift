@@ -96,11 +96,19 @@ import Testing
     #expect(listed.subtracting(all) == [])
   }
 
-  @Test func `a running server can change its version: all store the same kinds in the same places`() {
+  @Test func `a running server can change its version: all know the same places, and none loses a kind`() {
     func places(_ scheme: Scheme) -> Set<String> {
-      Set(scheme.resources.map { "\($0.storageKeyPrefix()) \($0.storage.kind)" })
+      Set(scheme.resources.filter(\.isStored).map { "\($0.storageKeyPrefix()) \($0.storage.kind)" })
     }
-    for version in KubernetesVersion.allCases { #expect(places(.builtIn(at: version)) == places(.builtIn)) }
+    #expect(places(.builtIn) == places(.builtIn(at: .newest)))
+    var earlier: Set<String> = []
+    for version in KubernetesVersion.allCases {
+      let scheme = Scheme.builtIn(at: version)
+      #expect(places(scheme).isSuperset(of: earlier))
+      earlier = places(scheme)
+      #expect(Set(scheme.storage.prefixes) == Set(scheme.resources.filter(\.isStored).map { $0.storageKeyPrefix() }))
+      for prefix in Scheme.builtIn.storage.prefixes { #expect(scheme.storage.prefix(of: prefix + "name") == prefix) }
+    }
   }
 
   @Test func `server-side apply knows the fields of its version`() throws {

@@ -146,9 +146,16 @@ struct GarbageCollector: Sendable {
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await aggregation.run() }
       await group.startGradually(ownInformers) { [client] informer, answered in
+        var version: KubernetesVersion = client.servedVersion.current
         while await !client.serves(informer.type) {
           answered()
-          do { try await Task.pause(for: Self.discoveryInterval) } catch { return }
+          if Scheme.builtIn(at: version).resource(for: informer.type.kind) == nil {
+            await client.servedVersion.waitForChange(from: version)
+          } else {
+            try? await Task.pause(for: Self.discoveryInterval)
+          }
+          if Task.isCancelled { return }
+          version = client.servedVersion.current
         }
         await informer.run(answered: answered)
       }

@@ -134,7 +134,8 @@ struct ResourceQuotaController: Sendable {
   /// The built-in, custom or aggregated kind, if it exists and its objects live in namespaces.
   private static func type(of resource: GroupResource, _ context: ControllerContext) async throws -> ResourceType? {
     guard QuotaUsage.isCounted(resource) else { return nil }
-    let own = Scheme.builtIn.resources.first { $0.groupResource == resource && $0.isStored && $0.isNamespaced }
+    let own = Scheme.builtIn(at: context.client.servedVersion.current).resources
+      .first { $0.groupResource == resource && $0.isStored && $0.isNamespaced }
     if let own { return ResourceType(own.kind, plural: own.plural, isNamespaced: true) }
     let custom = context.informer(.customResourceDefinitions).list().map(CustomResourceDefinitionView.init).first {
       $0.group == resource.group && $0.plural == resource.resource && $0.isNamespaced

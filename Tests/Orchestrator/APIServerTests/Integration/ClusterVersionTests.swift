@@ -1,5 +1,7 @@
+import APICensus
 import KubeAPI
 import KubeClient
+import KubeSchema
 import Logging
 import TestKit
 import Testing
@@ -74,6 +76,14 @@ struct ClusterVersionTests {
         == ["the API server released runs an older build", "the node v1.36.0 runs an older build"])
   }
 
+  @Test func `does not hide a custom resource behind a new built-in one`() {
+    let names = ["storageversionmigrations.storagemigration.k8s.io", "storageversionmigrations.migration.k8s.io"]
+    let builds = ClusterBuilds(
+      servers: [:], members: [], nodes: [], customResources: Set(names.map { GroupResource(qualified: $0) }))
+    #expect(builds.obstacles(to: .v136) == [])
+    #expect(builds.obstacles(to: .v137).map { $0.prefix { $0 != ":" } } == ["Kubernetes 1.37 has \(names[0]) built in"])
+  }
+
   @Test func `rises on all servers while they run, and then keeps older builds out`() async throws {
     try await ServerFixture.with(store) { _, admin in
       let refusal = try await statusOfRefusal { try await admin.post("/martlet/version?to=1.36") }
@@ -132,5 +142,17 @@ struct ClusterVersionTests {
     // No role lets a joining machine read this ConfigMap, and older builds take a 403 to mean that it isn't set.
     #expect(try await server.ask("/api/v1/namespaces/kube-system/configmaps/martlet-network", joining).status == 400)
     #expect(try await server.ask("/api/v1/nodes/node-1", joining + "/1.36").status == 200)
+
+    // The other server gets the first object of a new kind, whether it has learned of the version by then or not.
+    let rules = "/apis/resource.k8s.io/v1/devicetaintrules"
+    #expect(try await other.ask(rules).status == 404)
+    #expect(try await !isTainted(after: "v1.37.0"))
+    #expect(try await raise(to: "1.37", by: admin) == nil)
+    try await admin.create(
+      .deviceTaintRules, ["metadata": ["name": "first"], "spec": ["taint": ["key": "broken", "effect": "NoSchedule"]]])
+    try await waitFor("the other server lists the new kind") { try await other.ask(rules).text.contains("broken") }
+    try await waitFor("the new group has its APIService") {
+      try await other.ask("/apis/apiregistration.k8s.io/v1/apiservices/v1.storagemigration.k8s.io").status == 200
+    }
   }
 }

@@ -28,6 +28,9 @@ public enum KubernetesVersion: Int, Sendable, CaseIterable, Comparable, Lossless
   /// As in `/version` and a node's `kubeletVersion`.
   public var gitVersion: String { "v\(self).0" }
 
+  /// Why a cluster of this version can't go back to all releases that can read its store's files, if that is so.
+  public var releaseLimit: String? { self >= .v137 ? "releases before 0.4 can't serve Kubernetes \(self)" : nil }
+
   public func has(_ feature: Feature) -> Bool { self >= feature.since }
 
   public static func < (left: KubernetesVersion, right: KubernetesVersion) -> Bool { left.minor < right.minor }

@@ -13,7 +13,15 @@ public final class ServedVersion: Sendable {
   /// At the newest version only a restored snapshot can bring a change.
   fileprivate static let settledInterval: Duration = .seconds(60)
 
-  private let state: Mutex<(version: KubernetesVersion, limit: KubernetesVersion)> = Mutex((.oldest, .newest))
+  private struct State {
+    var version: KubernetesVersion = .oldest
+    var limit: KubernetesVersion = .newest
+    /// The tasks in ``waitForChange(from:)``, by a number of their own.
+    var waiters: [Int: AsyncStream<Never>.Continuation] = [:]
+    var lastWaiter: Int = 0
+  }
+
+  private let state: Mutex<State> = Mutex(State())
   /// While this is set, a client reads `/version` before any request, so that no API data is acted on before the
   /// version is known.
   let isAwaited: Atomic<Bool> = Atomic(false)
@@ -22,7 +30,25 @@ public final class ServedVersion: Sendable {
 
   public var current: KubernetesVersion {
     get { state.withLock { $0.version } }
-    set { state.withLock { $0.version = min(newValue, $0.limit) } }
+    set {
+      let woken: [AsyncStream<Never>.Continuation] = state.withLock { state in
+        let old: KubernetesVersion = exchange(&state.version, with: min(newValue, state.limit))
+        return old == state.version ? [] : state.waiters.sorted { $0.key < $1.key }.map(\.value)
+      }
+      for waiter in woken { waiter.finish() }
+    }
+  }
+
+  /// Returns when the version is another than `known`, or the task is cancelled.
+  public func waitForChange(from known: KubernetesVersion) async {
+    let (change, waiter) = AsyncStream.makeStream(of: Never.self)
+    let number: Int = state.withLock { state in
+      state.lastWaiter += 1
+      state.waiters[state.lastWaiter] = waiter
+      return state.lastWaiter
+    }
+    if current == known { for await _ in change {} }
+    state.withLock { $0.waiters[number] = nil }
   }
 
   public func has(_ feature: Feature) -> Bool { current.has(feature) }

@@ -3,8 +3,15 @@ import KubeSchema
 import Synchronization
 
 extension Scheme {
-  /// The kinds of the built-in API in the oldest version: every server has them, and stores its objects as them.
-  public static let builtIn: Scheme = builtIn(at: .oldest)
+  /// Every built-in resource, for code that needs its name or its place in the store. The resources of the oldest
+  /// version have that version's fields and rules. A server may lack the others.
+  public static let builtIn: Scheme = {
+    var scheme: Scheme = builtIn(at: .oldest)
+    for resource in builtIn(at: .newest).resources where scheme.resource(resource.groupResource) == nil {
+      scheme.register(resource)
+    }
+    return scheme
+  }()
 
   /// A process pays only for the versions that it asks for.
   private static let builtIns: Mutex<[KubernetesVersion: Scheme]> = Mutex([:])

@@ -35,6 +35,11 @@ public struct Scheme: Sendable {
       let gated: GatedFields = gates.fields(of: .object(resource.schema.id))
       register(ResourceDefinition(resource, at: version, gated: gated, printer: printer(resource)))
     }
+    // A server may learn of a raised version after another one has stored the first object of a new kind. Its cache
+    // must not drop that object.
+    for resource in declared where self.resource(resource.groupResource) == nil {
+      storage.add(resource, isServed: false)
+    }
   }
 
   /// Adds a resource, or replaces the one of the same group, version and plural.

@@ -12,6 +12,8 @@ public struct StorageLayout: Sendable {
     var selecting: [ResourceDefinition] = []
     /// The names of their fields, one resource after the other.
     var names: [String] = []
+    /// False for a kind that only a later version of Kubernetes has.
+    var isServed: Bool = true
   }
 
   private var places: [String: Place] = [:]
@@ -32,10 +34,11 @@ public struct StorageLayout: Sendable {
     prefix.utf8.dropFirst(root.utf8.count).count { $0 == UInt8(ascii: "/") }
   }
 
-  mutating func add(_ resource: ResourceDefinition) {
+  mutating func add(_ resource: ResourceDefinition, isServed: Bool = true) {
     guard resource.isStored else { return }
     let prefix = resource.storageKeyPrefix()
-    var place = places[prefix] ?? Place(prefix: prefix)
+    var place = places[prefix] ?? Place(prefix: prefix, isServed: false)
+    place.isServed = place.isServed || isServed
     if !resource.selectableFields.isEmpty {
       place.selecting.removeAll { $0.kind == resource.kind }
       place.selecting.append(resource)
@@ -47,8 +50,8 @@ public struct StorageLayout: Sendable {
     depth = max(depth, Self.segments(prefix))
   }
 
-  /// Every prefix, in no order.
-  public var prefixes: [String] { Array(places.keys) }
+  /// The prefixes of the resources that are served, in no order.
+  public var prefixes: [String] { places.values.filter(\.isServed).map(\.prefix) }
 
   /// The prefix under which a key lies, the longest if there are several; nil for foreign keys.
   public func prefix(of key: String) -> String? { declaredPrefix(of: key) ?? Self.customPrefix(of: key) }

@@ -460,7 +460,7 @@ public final class KubeAPIServer: Sendable {
     try await version.load()
     let (bootstrap, first): (Bootstrap, KubernetesVersion) = (bootstrap(), version.current)
     async let running: Void = bootstrap.run()
-    try await version.follow(from: first) { await bootstrap.updateRoles() }
+    try await version.follow(from: first) { await bootstrap.followRaise() }
     await running
   }
 

@@ -45,7 +45,11 @@ extension PageEndpoints {
     if maySeeMachines {
       if store.hasEndpoints { verdict.add(store: await store.members()["members"].elements) }
       addBackups(to: &verdict)
-      verdict.note("upgrade", upgrade())
+      var state: Value = upgrade()
+      if let summary: String = state["summary"].string, let limit: String = reader.scheme().version.releaseLimit {
+        state["summary"] = Value("\(summary); but \(limit)")
+      }
+      verdict.note("upgrade", state)
     } else {
       verdict.skip("store")
       verdict.skip("backups")

@@ -241,13 +241,7 @@ struct Bootstrap: Sendable {
     health.noteFinished(.serviceCIDR)
     try await StandardFlowControl.keep(reader: reader, pipeline: pipeline)
     health.noteFinished(.flowSchemas)
-    // The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
-    let without = [APIServiceView.group, ResourceDefinition.metricsGroup]
-    for version in Scheme.builtIn.groupVersions where !without.contains(version.group) {
-      try await ensure(
-        "\(APIServiceView.group)/v1", "apiservices",
-        APIServiceView.local(version, isCustom: false))
-    }
+    try await makeAPIServices()
     health.noteFinished(.apiServices)
     // kube-controller-manager takes legacy tokens for unused that were not used since.
     try await ensure(
@@ -265,6 +259,16 @@ struct Bootstrap: Sendable {
         "metadata": ["name": Value(StandardRoles.authentication), "namespace": "kube-system"],
         "data": extensionAuthentication,
       ])
+  }
+
+  private func makeAPIServices() async throws(StatusError) {
+    // The metrics are served without an APIService: its name belongs to metrics-server, and Helm takes over no object.
+    let without = [APIServiceView.group, ResourceDefinition.metricsGroup]
+    for version in Scheme.builtIn(at: reader.scheme().version).groupVersions where !without.contains(version.group) {
+      try await ensure(
+        "\(APIServiceView.group)/v1", "apiservices",
+        APIServiceView.local(version, isCustom: false))
+    }
   }
 
   private func hasStorageClass() async throws(StatusError) -> Bool {
@@ -330,11 +334,14 @@ struct Bootstrap: Sendable {
     }
   }
 
-  /// Adds what a new version brings to the standard roles. It tries until it succeeds or is cancelled.
-  func updateRoles() async {
+  /// Adds the roles and APIServices that a new version brings. It tries until it succeeds or is cancelled.
+  func followRaise() async {
     while makesStandardObjects, !Task.isCancelled {
-      do throws(StatusError) { return try await makeRoles() } catch {
-        logger.warning("cannot update the standard roles yet: {error}", metadata: ["error": "\(error.message)"])
+      do throws(StatusError) {
+        try await makeRoles()
+        return try await makeAPIServices()
+      } catch {
+        logger.warning("cannot update the system objects yet: {error}", metadata: ["error": "\(error.message)"])
         try? await Task.pause(for: Limits.retryInterval)
       }
     }

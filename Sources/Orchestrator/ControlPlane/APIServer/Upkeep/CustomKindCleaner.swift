@@ -130,7 +130,8 @@ struct CustomKindCleaner: Sendable {
     guard let latest: StoredObject = try await current() else { return true }
     var outcome: (reason: String, message: String) = ("InstanceDeletionCompleted", "removed all instances")
     let stored: ResourceDefinition? = CustomResource.stored(by: latest.value)
-    if let resource: ResourceDefinition = stored, Scheme.builtIn.resource(resource.groupResource) == nil {
+    let builtIn: Scheme = .builtIn(at: reader.scheme().version)
+    if let resource: ResourceDefinition = stored, builtIn.resource(resource.groupResource) == nil {
       do throws(StatusError) {
         let left = try await lister.page(resource, namespace: "", ListOptions())
         // If the definition still exists after the list, the listed objects belong to it and not to a successor.

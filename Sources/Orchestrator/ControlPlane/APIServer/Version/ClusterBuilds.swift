@@ -1,5 +1,7 @@
 import EtcdTransport
 import KubeAPI
+import KubeKinds
+import KubeSchema
 import Primitives
 import RequestHandlers
 
@@ -12,6 +14,8 @@ struct ClusterBuilds {
   /// down. Empty for an external store.
   var members: [Value]
   var nodes: [NodeView]
+  /// The custom resources that are served.
+  var customResources: Set<GroupResource> = []
 
   /// The report stored in this server's lease. After a downgrade the older build overwrites the lease, so a report
   /// never outlives the build that wrote it.
@@ -23,7 +27,7 @@ struct ClusterBuilds {
     return report
   }
 
-  /// One sentence for each machine that is in the way.
+  /// One sentence for each machine or definition that is in the way.
   func obstacles(to version: KubernetesVersion) -> [String] {
     var obstacles: [String] = []
     for (address, report) in servers.sorted(by: { $0.key < $1.key }) {
@@ -50,6 +54,10 @@ struct ClusterBuilds {
       } else if OlderBuild.lacks(version, node) {
         obstacles.append("the node \(node.name) runs an older build: upgrade it, or take it out with 'martlet remove'")
       }
+    }
+    let replaced: Set<GroupResource> = customResources.filter { Scheme.builtIn(at: version).resource($0) != nil }
+    for resource in replaced.map(\.description).sorted() {
+      obstacles.append("Kubernetes \(version) has \(resource) built in: save the CRD's objects, and delete the CRD")
     }
     return obstacles
   }

@@ -1,6 +1,7 @@
 import EtcdTransport
 import HTTPServer
 import KubeAPI
+import KubeSchema
 import Primitives
 import RequestHandlers
 
@@ -52,6 +53,7 @@ public struct VersionEndpoint: Sendable {
     try reader.cache.checkDecrypted(prefix: nodes, namespace: "")
     var builds: ClusterBuilds = ClusterBuilds(
       servers: own, members: members ?? [], nodes: reader.cache.values(prefix: nodes).map(NodeView.init))
+    builds.customResources = Set(reader.scheme().resources.filter { $0.structure != nil }.map(\.groupResource))
     let leases: [UInt8] = Array(Bootstrap.addressPrefix.utf8)
     let page: StorePage = try await storing { () throws(StoreError) in
       try await reader.store.read(StoreQuery(.prefix(leases)))

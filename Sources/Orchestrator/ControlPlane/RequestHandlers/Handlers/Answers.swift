@@ -27,7 +27,7 @@ struct Answers: Sendable {
     }
   }
 
-  private static let builtInVersions = Set(Scheme.builtIn.groupVersions)
+  private static let builtInVersions = Set(Scheme.builtIn(at: .newest).groupVersions)
 
   private static func isCustom(_ request: HTTPRequest) -> Bool {
     let segments = request.target.segments

@@ -29,6 +29,9 @@ enum ForeignRecord {
     "admissionregistration.k8s.io/v1alpha1 MutatingAdmissionPolicyBinding": "v1beta1",
     "admissionregistration.k8s.io/v1 MutatingAdmissionPolicy": "v1beta1",
     "admissionregistration.k8s.io/v1 MutatingAdmissionPolicyBinding": "v1beta1",
+    "certificates.k8s.io/v1beta1 ClusterTrustBundle": "v1", "certificates.k8s.io/v1alpha1 ClusterTrustBundle": "v1",
+    "certificates.k8s.io/v1beta1 PodCertificateRequest": "v1", "resource.k8s.io/v1alpha3 DeviceTaintRule": "v1",
+    "storagemigration.k8s.io/v1beta1": "v1",
   ]
 
   static func isProtobuf(inKubernetes object: Value) -> Bool {

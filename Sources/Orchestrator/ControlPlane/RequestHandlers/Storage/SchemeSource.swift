@@ -14,7 +14,7 @@ package final class SchemeSource: Sendable {
     /// The definitions' last change that the scheme knows; nil after the served version has risen.
     var version: Revision? = .zero
     var served: KubernetesVersion = .oldest
-    var scheme = Scheme.builtIn
+    var scheme = Scheme.builtIn(at: .oldest)
     /// What was made of each definition, by its key, while that stays as it is.
     var custom: [String: Custom] = [:]
   }
@@ -39,7 +39,7 @@ package final class SchemeSource: Sendable {
   var servedVersion: KubernetesVersion { state.withLock { $0.served } }
 
   func raise(to served: KubernetesVersion) {
-    state.withLock { if served > $0.served { ($0.served, $0.version) = (served, nil) } }
+    state.withLock { if served > $0.served { ($0.served, $0.version, $0.custom) = (served, nil, [:]) } }
   }
 
   package var current: Scheme {
@@ -55,9 +55,9 @@ package final class SchemeSource: Sendable {
           custom[definition.key] = known
           continue
         }
-        // What every cluster has stays what it is.
+        // A definition can't replace a built-in resource.
         let resources = CustomResource.resources(of: definition.value)
-          .filter { Scheme.builtIn.resource($0.groupResource) == nil }
+          .filter { scheme.resource($0.groupResource) == nil }
         custom[definition.key] = Custom(revision: definition.revision, resources: resources)
         changed += resources
       }
