@@ -244,6 +244,7 @@ struct NodeCommand: AsyncParsableCommand {
     settings.longestRestartDelay = periods.restart
     settings.verifiesPullCredentials = containers.imagePullCredentialsVerificationPolicy != .never
     settings.rootDirectory = try KubeletDirectory(claiming: node.rootDirectory(), dataDirectory: directory, logger: log)
+    settings.kubeletStandIn = KubeletStandIn(for: settings.rootDirectory)
     runtimeSettings.registries.credentialDirectory = settings.kubeletDirectory
     settings.currentTLS = { try? credentials.tls() }
     settings.secondAddress = secondAddress(podCIDRs: cni == nil ? podCIDRs : services)

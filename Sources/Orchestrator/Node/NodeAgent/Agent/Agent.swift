@@ -37,6 +37,8 @@ public final class Agent: Sendable {
     public var rootDirectory: KubeletDirectory
     /// Where plug-ins look for a kubelet.
     public var kubeletDirectory: String { rootDirectory.path }
+    /// Nil where the agent's executable is not `martlet`.
+    public var kubeletStandIn: KubeletStandIn?
     /// The node's address, for its status and its port.
     public var address: String
     /// That of the other family, in a dual-stack cluster.
@@ -214,7 +216,7 @@ public final class Agent: Sendable {
         },
         pods: { pods.unordered(index: Self.unfinished, "") }, pressure: pressure,
         preempt: { preemptions.yield($0.uid) }),
-      devices: devices,
+      devices: devices, kubeletStandIn: settings.kubeletStandIn,
       reservation: settings.registration.reservation, logger: logger,
       pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,
       longestRestartDelay: settings.longestRestartDelay, version: { client.servedVersion.current },

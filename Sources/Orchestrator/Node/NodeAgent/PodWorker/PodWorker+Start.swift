@@ -71,6 +71,11 @@ extension PodWorker {
     // A backup agent expects the folder of every running pod, its own too.
     await syncKubeletFolder()
     guard await checkMounts(), !isLeaving else { return }
+    if pod.object["spec"]["hostPID"] == true, let standIn: KubeletStandIn = environment.kubeletStandIn {
+      do { try await Disk.onThread { try standIn.ensure() } } catch {
+        environment.logger.warning("pods with hostPID find no kubelet: {error}", metadata: ["error": "\(error)"])
+      }
+    }
     let runtime = environment.runtime
     guard let sandbox = runtime.pods(uid: pod.uid).last(where: \.isReady) else { return }
     let id: ContainerID

@@ -36,6 +36,7 @@ actor PodWorker {
     /// Whom to ask whether the node takes a pod; nil for a node that takes all.
     var admission: PodAdmission?
     var devices: DeviceManager?
+    var kubeletStandIn: KubeletStandIn?
     var reservation: ResourceReservation = ResourceReservation()
     let logger: Logger
     /// Nil where any pod may use any stored image.
