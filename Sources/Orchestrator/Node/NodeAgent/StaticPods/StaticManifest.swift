@@ -31,6 +31,8 @@ struct StaticManifest: Sendable {
   private static let seenAnnotation = "kubernetes.io/config.seen"
 
   let object: Value
+  /// The paths of the file's fields that no pod has, such as misspelt ones.
+  let unknownFields: [String]
   var uid: String { object["metadata"]["uid"].string ?? "" }
   /// Namespace and name: two files can't have the same.
   var key: String {
@@ -50,7 +52,8 @@ struct StaticManifest: Sendable {
       guard parsed["kind"].string == "Pod", parsed["apiVersion"].string == "v1" else {
         throw Failure(description: "not a v1 Pod")
       }
-      var pod = try definition.decode(parsed).value
+      let decoded: Schema.Decoded = try definition.decode(parsed)
+      var pod = decoded.value
       if dropsGatedFields { definition.dropGatedFields(from: &pod) }
       let name = pod["metadata"]["name"].string ?? ""
       guard !name.isEmpty else { throw Failure(description: "metadata.name is missing") }
@@ -75,7 +78,7 @@ struct StaticManifest: Sendable {
       pod["status"] = ["phase": "Pending"]
       definition.applyDefaults(&pod)
       try definition.validate(staticPod: pod)
-      object = pod
+      (object, unknownFields) = (pod, decoded.unknownFields)
     } catch let failure as Failure {
       throw failure
     } catch {

@@ -91,6 +91,11 @@ actor StaticPods {
         "the manifest {path} can't be used: {error}{consequence}",
         metadata: ["path": "\(file)", "error": "\(problem)", "consequence": "\(consequence)"])
     }
+    for pod in new.pods where !pod.unknownFields.isEmpty && !reading.pods.contains(where: { $0.uid == pod.uid }) {
+      logger.warning(
+        "the static pod {pod} has unknown fields, which are ignored: {fields}",
+        metadata: ["pod": "\(pod.key)", "fields": "\(pod.unknownFields.joined(separator: ", "))"])
+    }
     reading = new
     retry?.cancel()
     if new.isUnfinished {
