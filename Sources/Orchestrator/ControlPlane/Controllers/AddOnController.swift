@@ -22,10 +22,15 @@ final class AddOnController: Sendable {
   /// The API's limit on endpoints in one EndpointSlice. Pods on nodes beyond the limit query the listed nodes.
   private static let mostEndpoints: Int = 1_000
 
+  /// How long the name stays free after a user's Service was deleted, so that `kubectl replace --force` works.
+  private static let returnDelay: Duration = .seconds(10)
+
   private let context: ControllerContext
   let queue: WorkQueue<AddOnObject> = WorkQueue()
-  /// A deleted Service isn't recreated until the next leader starts, so that a user can create a replacement.
+  /// Our own Service isn't recreated until the next leader starts, so that a user can create a replacement.
   private let hasSeenService: Atomic<Bool> = Atomic(false)
+  /// When a user's Service was deleted; nil once another one has come.
+  private let departure: Mutex<Timestamp?> = Mutex(nil)
 
   init(_ context: ControllerContext, _ objects: [AddOnObject]) {
     self.context = context
@@ -33,6 +38,12 @@ final class AddOnController: Sendable {
       context.informer(.nodes).addHandler { [queue] change in
         if case .updated(let old, let new) = change, Self.endpoint(old) == Self.endpoint(new) { return }
         queue.add(.nameService)
+      }
+      context.informer(.services).addHandler { [weak self] change in
+        guard ObjectKey(change.object) == Self.serviceKey else { return }
+        var isUninstalled: Bool = false
+        if case .deleted(let service) = change { isUninstalled = !Self.isOwn(ServiceView(service)) }
+        self?.departure.withLock { $0 = isUninstalled ? .now : nil }
       }
       for type in [ResourceType.services, .endpointSlices] {
         context.informer(type).addHandler { [queue] change in
@@ -98,16 +109,25 @@ final class AddOnController: Sendable {
     ]
   }
 
+  /// A Service that was applied over ours may keep the annotation, but has a selector.
+  private static func isOwn(_ service: ServiceView) -> Bool {
+    service.annotations.has(annotation) && service.selector.isEmpty
+  }
+
   private func keepNameService() async throws {
     let (namespace, name) = (Self.serviceKey.namespace, Value(Self.serviceKey.name))
     let all = context.informer(.nodes).list().compactMap(Self.endpoint)
     guard let service = context.informer(.services).get(Self.serviceKey).map(ServiceView.init) else {
-      if !all.isEmpty, !hasSeenService.load(ordering: .relaxed) { try await createService() }
+      let absence: Duration? = departure.withLock { $0 }.map { Timestamp.now.since($0) }
+      if let absence, absence >= .zero, absence < Self.returnDelay {
+        return queue.add(.nameService, after: Self.returnDelay - absence)
+      }
+      if !all.isEmpty, absence != nil || !hasSeenService.load(ordering: .relaxed) { try await createService() }
       return
     }
     hasSeenService.store(true, ordering: .relaxed)
     let current = context.informer(.endpointSlices).get(namespace: namespace, name: Self.sliceName)
-    guard service.annotations.has(Self.annotation), service.selector.isEmpty, !service.isBeingDeleted else {
+    guard Self.isOwn(service), !service.isBeingDeleted else {
       if current != nil { try await context.client.delete(.endpointSlices, namespace: namespace, name: Self.sliceName) }
       return
     }
