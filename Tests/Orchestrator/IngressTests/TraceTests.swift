@@ -231,6 +231,31 @@ import X509
     #expect(try await shop.trace(.service, from: "shop/client").verdict.name == verdict)
   }
 
+  @Test(arguments: [
+    ("plugin", "", false, true), ("calico", "", false, true), ("own", "", false, false), ("plugin", "", true, false),
+    ("plugin", #", {"ipBlock": {"cidr": "10.96.0.0/32"}}"#, false, false),
+  ])
+  func `a plug-in's policies don't take the built-in DNS for a pod`(
+    enforcer: String, block: String, hasCoreDNS: Bool, isBroken: Bool
+  ) async throws {
+    var shop = try Shop()
+    shop.objects[.pods]?[1]["spec"]["dnsPolicy"] = "ClusterFirst"
+    shop.objects[.nodes]?[1]["metadata"]["annotations"] = ["martlet.io/cluster-dns": "10.96.0.0"]
+    if enforcer == "plugin" {
+      shop.objects[.nodes]?[1]["metadata"]["annotations"][NodeView.policyEnforcerKey] = "plugin"
+    }
+    if enforcer == "calico" { shop.objects[.nodes]?[1]["status"]["conditions"] = [["reason": "CalicoIsUp"]] }
+    if hasCoreDNS {
+      shop.objects[.services]?.append([
+        "metadata": ["name": "kube-dns", "namespace": "kube-system"], "spec": ["selector": ["k8s-app": "kube-dns"]],
+      ])
+    }
+    try shop.isolate("Egress", allowing: #"{"to": [{"namespaceSelector": {}}\#(block)]}"#)
+    let verdict = try await shop.trace(.service, from: "shop/client").verdict
+    #expect(verdict.name == (isBroken ? "Broken at DNS" : "No fault found"))
+    #expect(verdict.text.contains("10.96.0.0/32 with an ipBlock") == isBroken)
+  }
+
   @Test(arguments: [ObjectRead.Resource.ingressclasses, .services, .pods, .endpointslices, .networkpolicies])
   func aForbiddenHopIsUnknown(resource: ObjectRead.Resource) async throws {
     try await expect("No fault found up to", " \(resource)") { $0.forbidden = resource }

@@ -55,6 +55,8 @@ struct PolicyHops {
     "spec": ["containers": [["ports": [["name": "dns", "containerPort": 53, "protocol": "UDP"]]]]],
   ])
 
+  private static let lookup: Target = Target(pod: nameServer, port: 53, transport: "UDP")
+
   let source: Source
   let readings: Readings
   /// The Service's primary family.
@@ -64,7 +66,8 @@ struct PolicyHops {
   var nameLookup: [Hop] {
     guard case .pod(let client) = source else { return [] }
     let hop = Hop("DNS") {
-      let target = Target(pod: Self.nameServer, port: 53, transport: "UDP")
+      if let fault: Hop = try? lookupUnderPlugin(by: client) { return fault }
+      let target = Self.lookup
       guard let isolation = try isolation(of: client, isEgress: true, target), try !admits(isolation, target.pod) else {
         return Hop(.ok, "No policy keeps \(client.name) from cluster DNS.")
       }
@@ -78,6 +81,29 @@ struct PolicyHops {
       return isolation.hop(.broken, "drop", "the DNS queries of \(client.name) (53/UDP), so names don't resolve")
     }
     return [hop]
+  }
+
+  /// The fault of a pod whose policies allow DNS by a selector, which only Martlet's own enforcement applies to the
+  /// built-in name server: that is no pod. Nil if there is no such fault.
+  func lookupUnderPlugin(by client: PodView) throws -> Hop? {
+    guard ["ClusterFirst", "ClusterFirstWithHostNet"].contains(client.object["spec"]["dnsPolicy"].string),
+      let isolation = try isolation(of: client, isEgress: true, Self.lookup), try admits(isolation, Self.nameServer),
+      let node: Value = try readings.get(.nodes, client.nodeName), Self.leavesPoliciesToPlugin(node),
+      let server: IPAddress = Self.pluginNameServer(of: node), !Self.admits(isolation.peers, server),
+      try readings.get(.services, "kube-dns", in: "kube-system")?["spec"]["selector"].isEmpty != false
+    else { return nil }
+    return isolation.hop(
+      .broken, "drop",
+      "the DNS queries of \(client.key): the network plug-in enforces policies, and the built-in DNS "
+        + "is no pod that a selector could match",
+      advice:
+        " Allow port 53 of \(server)/\(server.bitWidth) with an ipBlock (Cilium: the entity host), or run CoreDNS.")
+  }
+
+  /// Calico and Cilium enforce policies also on a machine that wasn't told so.
+  private static func leavesPoliciesToPlugin(_ node: Value) -> Bool {
+    AnyObjectView(node).annotations.has(NodeView.policyEnforcerKey)
+      || AnyObjectView(node).conditions.contains { ["CalicoIsUp", "CiliumIsUp"].contains($0["reason"].string) }
   }
 
   func hops(to targets: [Target]) -> [Hop] {
@@ -164,7 +190,7 @@ struct PolicyHops {
   }
 
   /// Nil unless CNI plug-ins connect the node's pods.
-  private static func pluginNameServer(of node: Value) -> IPAddress? {
+  static func pluginNameServer(of node: Value) -> IPAddress? {
     node["metadata"]["annotations"]["martlet.io/cluster-dns"].string.flatMap { IPAddress($0) }
   }
 

@@ -65,6 +65,13 @@ public final class SiteSurvey {
     return (fault(in: routes[0].hops) ?? port).map(Finding.broken) ?? .sound
   }
 
+  public static func hasPluginNetwork(_ node: Value) -> Bool { PolicyHops.pluginNameServer(of: node) != nil }
+
+  /// Why the network plug-in keeps a pod from the built-in DNS, although its policies mean to allow DNS.
+  public func lookupFault(of pod: PodView) -> String? {
+    (try? PolicyHops(source: .pod(pod), readings: readings).lookupUnderPlugin(by: pod))?.text
+  }
+
   /// When the certificate in a Secret expires; nil if there is no usable one.
   public func expiry(ofSecret name: String, in namespace: String) -> Timestamp? {
     guard let secret = try? readings.get(.secrets, name, in: namespace) else { return nil }

@@ -6,6 +6,8 @@ public struct NodeView: ObjectView {
   public static let machineProblem: String = "MachineProblem"
   /// A node may not give itself this label.
   public static let controlPlaneLabel: String = "node-role.kubernetes.io/control-plane"
+  /// The annotation of a node whose machine leaves network policies to its CNI plug-in.
+  public static let policyEnforcerKey: String = "martlet.io/policy-enforcer"
   /// The annotations by which a control-plane machine names the cluster's virtual IP, and why it can't hold it.
   public static let virtualIPKey: String = "martlet.io/virtual-ip"
   public static let virtualIPProblemKey: String = "martlet.io/virtual-ip-problem"

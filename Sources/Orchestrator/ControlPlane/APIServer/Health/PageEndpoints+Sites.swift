@@ -15,6 +15,8 @@ extension PageEndpoints {
   private static let expiryNotice: Duration = .seconds(14 * 86_400)
   /// For how long a new site is only starting. Its address and its backends come a moment later.
   private static let siteGrace: Duration = .seconds(10)
+  /// Differently labelled pods whose way to DNS one verdict checks.
+  private static let mostLookups: Int = 500
   private static let traced: [ObjectRead.Resource] = [
     .ingresses, .services, .pods, .endpointslices, .secrets, .networkpolicies, .nodes, .namespaces,
   ]
@@ -92,9 +94,34 @@ extension PageEndpoints {
         survey.finding(ofService: service, needsEveryPort: isSite), object,
         Subject(service, apiVersion: "v1", kind: "Service"))
     }
+    verdict.add(faults: lookupFaults(of: lists[.pods] ?? [], under: lists[.networkpolicies] ?? [], by: survey))
     verdict.skip(foreign, why: "another controller serves them")
     verdict.add(warnings: expiries(of: ingresses.map(\.view).filter(classes.serves), by: survey, now: clocks.now))
     return (troubles, survey.unready)
+  }
+
+  /// One fault for each namespace in which a plug-in's policies cut running pods off from DNS.
+  private func lookupFaults(
+    of pods: ArraySlice<StoredObject>, under policies: ArraySlice<StoredObject>, by survey: SiteSurvey
+  ) -> [ClusterFault] {
+    let nodes: ArraySlice<StoredObject> = reader.cache.list(prefix: ObjectReader.nodePrefix, namespace: nil).objects
+    // All nodes of a cluster have the same kind of network.
+    guard !policies.isEmpty, let node = nodes.first, SiteSurvey.hasPluginNetwork(node.valueWithoutManagers) else {
+      return []
+    }
+    var open: Set<String> = Set(
+      policies.filter { $0.valueWithoutManagers["spec"]["policyTypes"].strings.contains("Egress") }.map(\.namespace))
+    var tried: Set<String> = []
+    var faults: [ClusterFault] = []
+    for pod in pods where open.contains(pod.namespace) && pod.fields["status.phase"] == "Running" {
+      // Replicas share their policies.
+      guard tried.insert(pod.namespace + pod.labels.jsonString).inserted else { continue }
+      if tried.count > Self.mostLookups { break }
+      guard let cause: String = survey.lookupFault(of: PodView(pod.valueWithoutManagers)) else { continue }
+      open.remove(pod.namespace)
+      faults.append(ClusterFault(headline: "Pods of the namespace \(pod.namespace) can't resolve names", cause: cause))
+    }
+    return faults
   }
 
   private func expiries(of ingresses: [IngressView], by survey: SiteSurvey, now: Timestamp) -> [String] {
