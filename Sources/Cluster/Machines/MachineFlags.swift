@@ -17,6 +17,16 @@ public struct MachineFlags: ParsableArguments, Sendable {
   @Flag(help: "Serve the metrics of store, scheduler, controllers and proxy on the advertised address.")
   public var exposeMetrics: Bool = false
 
+  @Option(
+    help: ArgumentHelp(
+      "Value of the node's label node-role.kubernetes.io/control-plane: 'true' as in k3s, or '' as in kubeadm.",
+      discussion: "Without the flag, a new label is empty and an existing one stays.", valueName: "value"),
+    transform: { value in
+      guard ["", "true"].contains(value) else { throw ValidationError("must be 'true' or empty") }
+      return value
+    })
+  public var controlPlaneLabel: String?
+
   @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
   public var keepPods: Bool = false
 

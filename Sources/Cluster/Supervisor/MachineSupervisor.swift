@@ -187,11 +187,13 @@ public final class MachineSupervisor {
     let hasJoined = state.workerOf != nil || state.store?.initialCluster != nil
     var bridge: ClusterBridge?
     let holdsExternalAddress = state.workerOf == nil && !options.externalAddresses.isEmpty
-    if options.nodeCount > 0, !hasJoined || isIsolated || options.nodeCount > 1 || holdsExternalAddress {
+    func makeBridge() throws -> ClusterBridge {
       let blocks = try RangePlan.bridge(for: network, last: state.subnet.flatMap(CIDR.networks) ?? [], among: used)
-      bridge = ClusterBridge(name: bridgeName, blocks: blocks)
       state.subnet = blocks.flagValue
+      return ClusterBridge(name: bridgeName, blocks: blocks)
     }
+    // A needless bridge does harm: Calico takes the newest link's address for the node's.
+    if options.nodeCount > 0, isIsolated || options.nodeCount > 1 || holdsExternalAddress { bridge = try makeBridge() }
     let lastAddress: String? = state.address
     var address = try await findAddress(&state, isIsolated: isIsolated)
     if state.workerOf != nil || options.foreignStore != nil, lastAddress != nil, lastAddress != state.address {
@@ -210,6 +212,7 @@ public final class MachineSupervisor {
     }
     var second = MachineNetwork.secondAddress(beside: address, state: state, given: options.addresses)
     // Pods reach the API server by the machine's address.
+    if address.isLoopback, bridge == nil, options.nodeCount > 0, !hasJoined { bridge = try makeBridge() }
     if address.isLoopback, let bridge {
       (address, second) = (bridge.address, second ?? bridge.blocks.dropFirst().first?[1])
     }

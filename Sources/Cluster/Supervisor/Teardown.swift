@@ -1,7 +1,6 @@
 import ClusterPlan
 import Glibc
 import Linux
-import Netfilter
 import NodeNetwork
 import Primitives
 
@@ -22,10 +21,8 @@ public struct Teardown {
     RunDirectory.end(run.processes(), patience: Self.patience)
     RunDirectory.end(run.lastingProcesses(), patience: Self.patience)
     if geteuid() == 0, !run.nodes.isEmpty {
-      let bridge = ClusterShape.bridgeName(directory: directory)
-      ClusterBridge.remove(name: bridge)
+      await ClusterBridge.remove(name: ClusterShape.bridgeName(directory: directory))
       if run.nodes.first?.slot != nil, !MachineNetwork.hasNode { FirewallRules.set(isOpen: false) }
-      for ip in ["ip", "ip6"] { try? await NftCommand.run("add table \(ip) \(bridge)\ndelete table \(ip) \(bridge)\n") }
     }
     KeepalivedFiles(dataDirectory: directory).remove()
     run.remove()

@@ -2,6 +2,7 @@ import CLinux
 import Glibc
 import Linux
 import Machines
+import Netfilter
 import Primitives
 
 /// The network of several nodes on one machine: a bridge, and a veth pair to each node's network namespace.
@@ -73,10 +74,10 @@ public struct ClusterBridge: Sendable {
     }
   }
 
-  /// Removes the bridge and with it all routes over it.
-  public static func remove(name: String) {
-    guard var socket = try? RouteSocket() else { return }
-    try? socket.delete(name)
+  /// Removes the bridge and with it all routes over it, and its nftables tables.
+  public static func remove(name: String) async {
+    if var socket = try? RouteSocket() { try? socket.delete(name) }
+    for ip in ["ip", "ip6"] { try? await NftCommand.run("add table \(ip) \(name)\ndelete table \(ip) \(name)\n") }
   }
 }
 

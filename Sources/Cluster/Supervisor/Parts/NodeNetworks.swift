@@ -22,7 +22,12 @@ final class NodeNetworks: Part {
 
   /// Makes the bridge and the namespaces, or takes over those in which pods still run.
   func start() async throws {
-    guard let bridge = shape.bridge else { return }
+    guard let bridge = shape.bridge else {
+      // An earlier start may have left one, since the bridge stays while pods run.
+      let name: String = ClusterShape.bridgeName(directory: shape.directory)
+      if RouteSocket.index(of: name) != nil { await ClusterBridge.remove(name: name) }
+      return
+    }
     do { try bridge.ensure(alias: shape.externalAPIAddress) } catch {
       throw StartFailure("cannot create the node network", cause: error)
     }

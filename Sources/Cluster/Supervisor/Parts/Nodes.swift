@@ -97,9 +97,12 @@ final class Nodes: Part {
     for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }
   }
 
+  /// Publishes the ports that Services must not take, and whether a plug-in enforces the policies.
   private func announceReservedPorts(_ api: APIClient) async {
     for node in shape.nodes {
-      let patch = MachinePorts.patch(announcing: shape.reservedPorts(of: node))
+      var patch = MachinePorts.patch(announcing: shape.reservedPorts(of: node))
+      let isLeftToPlugin: Bool = shape.options.flags.noNetworkPolicy && shape.network.usesCNI
+      patch["metadata"]["annotations"].set(NodeView.policyEnforcerKey, to: isLeftToPlugin ? "plugin" : .null)
       do { try await api.patch(.nodes, name: node.name, .merge, patch) } catch {
         say(
           "warning: cannot publish the ports of node {node}, so Services may take them on other machines: {error}",
@@ -108,12 +111,15 @@ final class Nodes: Part {
     }
   }
 
-  /// A node may not give itself a role. A value that the operator has set stays.
+  /// A node may not give itself a role. Without the flag, a value that the operator has set stays.
   private func labelAsControlPlane(_ node: ClusterShape.Node, _ api: APIClient) async {
     do {
-      guard try await !NodeView(api.get(.nodes, name: node.name)).isControlPlane else { return }
+      let current: String? = try await NodeView(api.get(.nodes, name: node.name)).labels[NodeView.controlPlaneLabel]
+        .string
+      let wanted: String = shape.options.flags.controlPlaneLabel ?? current ?? ""
+      guard wanted != current else { return }
       try await api.patch(
-        .nodes, name: node.name, .strategicMerge, ["metadata": ["labels": [NodeView.controlPlaneLabel: ""]]])
+        .nodes, name: node.name, .strategicMerge, ["metadata": ["labels": [NodeView.controlPlaneLabel: Value(wanted)]]])
     } catch {
       say(
         "warning: node {node} lacks the control-plane label until the next start: {error}",
@@ -184,7 +190,8 @@ final class Nodes: Part {
     let addresses: [Value] = node.object["status"]["addresses"].elements
     guard
       let host = addresses.first(where: { $0["type"] == "InternalIP" })?["address"].string.flatMap({ IPAddress($0) }),
-      !MachineNetwork.addresses.contains(host), shape.bridge?.blocks.contains(where: { $0.contains(host) }) != true
+      !MachineNetwork.addresses.contains(host),
+      shape.state.subnet.flatMap(CIDR.networks)?.contains(where: { $0.contains(host) }) != true
     else { return false }
     return await HTTPProbe.isListening(host: "\(host)", port: shape.kubeletPort)
   }

@@ -83,6 +83,21 @@ class AddOns(Case):
         self.assertEqual(self.shell("own-asker", "grep nameserver /etc/resolv.conf"), "nameserver 10.96.0.10\n")
         self.first.kubectl("delete", "-f", str(file))
         self.first.kubectl("create", "-f", str(file))
+        self.first.kubectl("delete", "-f", str(file))
+        wait_until("ours comes back", lambda: "built-in" in self.first.kubectl("get", "endpointslices", "-A").output)
+
+    def test_a_pod_that_sees_the_machine_finds_a_kubelet(self):
+        def kubelets():
+            return [words for words in self.worker.machine.processes().values() if words[0] == "kubelet"]
+
+        self.assertEqual(kubelets(), [])
+        self.start("searcher", nodeName="worker", hostPID=True)
+        self.assertIn("kubelet\0--root-dir=/var/lib/kubelet\0", self.shell("searcher", "cat /proc/[0-9]*/cmdline || :"))
+        self.start("second-searcher", nodeName="worker", hostPID=True)
+        self.assertEqual(len(kubelets()), 1)
+
+    def test_one_node_gets_no_bridge(self):
+        self.assertNotIn(": mup", self.first.machine.run(["ip", "-o", "link"]).output)
 
     def test_only_the_control_plane_has_the_label(self):
         found = {node["metadata"]["name"]: node["metadata"]["labels"].get(ROLE) for node in self.api.items("Node")}

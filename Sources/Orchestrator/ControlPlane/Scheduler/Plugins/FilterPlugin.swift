@@ -90,7 +90,24 @@ enum FilterPlugin: String, CaseIterable, Sendable {
 
   /// The reasons for an explanation. Unlike a pod's status it may name a taint, because its reader may list nodes.
   func detailedReasons(against slot: NodeSlot, in cycle: CycleState) -> [String] {
-    self == .taintToleration ? Self.taints(cycle.node(slot), cycle.pod.view) : reasons(against: slot, in: cycle)
+    if self == .taintToleration { return Self.taints(cycle.node(slot), cycle.pod.view) }
+    let plain: [String] = reasons(against: slot, in: cycle)
+    guard self == .nodeAffinity, !plain.isEmpty else { return plain }
+    return plain + Self.controlPlaneMismatch(cycle.object(slot), cycle.pod)
+  }
+
+  /// Manifests for k3s select the control-plane label with the value `true`, and those for kubeadm with an empty one.
+  private static func controlPlaneMismatch(_ node: NodeView, _ pod: PodInfo) -> [String] {
+    let key: String = NodeView.controlPlaneLabel
+    guard let value: String = node.labels[key].string else { return [] }
+    let other: String = value == "true" ? "" : "true"
+    var relabelled: Value = node.object
+    relabelled["metadata"]["labels"][key] = Value(other)
+    guard pod.selects(NodeView(relabelled)) else { return [] }
+    return [
+      "the pod selects \(key)=\"\(other)\", but the node's value is \"\(value)\": change the selector, or start the "
+        + "machine with --control-plane-label=\(other.isEmpty ? "''" : other)"
+    ]
   }
 
   private static func taints(_ node: NodeInfo, _ pod: PodView) -> [String] {
