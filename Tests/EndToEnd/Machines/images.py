@@ -62,6 +62,17 @@ def reference(service: str, version: int = 1) -> str:
 @functools.cache
 def layout(service: str, version: int = 1) -> Path:
     """Makes the image, once a run, and returns its directory."""
+    program = "#!/bin/sh" + _PROGRAMS[service].replace("VERSION", str(version))
+    files = {"app/start": _START, "app/www/ready": "ready\n", "app/www/cgi-bin/app": program}
+    return _make(service, version, _tar(files), keeps_busybox=True)
+
+
+def of_file_system(service: str, archive: bytes) -> Path:
+    """Makes an image whose only layer is this tar archive."""
+    return _make(service, 1, archive, keeps_busybox=False)
+
+
+def _make(service: str, version: int, archive: bytes, keeps_busybox: bool) -> Path:
     directory = scratch() / "images" / f"{service}-{version}"
     shutil.copytree(_busybox(), directory)
     blobs = directory / "blobs/sha256"
@@ -78,8 +89,9 @@ def layout(service: str, version: int = 1) -> Path:
     entry = index["manifests"][0]
     manifest = read(entry)
     config = read(manifest["config"])
-    program = "#!/bin/sh" + _PROGRAMS[service].replace("VERSION", str(version))
-    layer = write(_tar({"app/start": _START, "app/www/ready": "ready\n", "app/www/cgi-bin/app": program}))
+    layer = write(archive)
+    if not keeps_busybox:
+        config["rootfs"]["diff_ids"], manifest["layers"] = [], []
     config["rootfs"]["diff_ids"].append(layer["digest"])
     config["config"]["Cmd"] = [*ENTRY_POINT, service]
     manifest["layers"].append({"mediaType": "application/vnd.oci.image.layer.v1.tar", **layer})
