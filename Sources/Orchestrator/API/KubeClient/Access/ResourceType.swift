@@ -77,6 +77,11 @@ public struct ResourceType: Sendable, Hashable {
   public static let certificateSigningRequests = ResourceType(
     GroupVersionKind(group: "certificates.k8s.io", version: "v1", kind: "CertificateSigningRequest"),
     plural: "certificatesigningrequests", isNamespaced: false)
+  public static let clusterTrustBundles: ResourceType = ResourceType(
+    GroupVersionKind(group: "certificates.k8s.io", version: "v1", kind: "ClusterTrustBundle"),
+    plural: "clustertrustbundles", isNamespaced: false)
+  public static let podCertificateRequests: ResourceType = v1(
+    "certificates.k8s.io", "PodCertificateRequest", "podcertificaterequests")
   public static let customResourceDefinitions = ResourceType(
     GroupVersionKind(
       group: "apiextensions.k8s.io", version: "v1", kind: "CustomResourceDefinition"),
