@@ -48,7 +48,7 @@ struct APIServerIdentityFlags: ParsableArguments {
     DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection PersistentVolumeClaimResize RuntimeClass \
     CertificateApproval CertificateSigning DefaultIngressClass MutatingAdmissionWebhook ValidatingAdmissionPolicy \
     ValidatingAdmissionWebhook ResourceQuota MutatingAdmissionPolicy PodTopologyLabels NodeDeclaredFeatureValidator \
-    PodResizeValidator
+    PodResizeValidator ClusterTrustBundleAttest
     """.split(separator: " ")
 
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {

@@ -28,6 +28,9 @@ public final class ParsedCertificate: @unchecked Sendable {
   public var subject: CertificateSubject? { name(ofIssuer: false) }
   /// Seconds since 1970.
   public var expiry: Int64 { facts.not_after }
+  public var start: Int64 { facts.not_before }
+  /// Whether the basic constraints mark a CA.
+  public var isCA: Bool { facts.is_ca }
 
   public func hasIssuer(of other: ParsedCertificate) -> Bool { cx509_has_same_issuer(handle, other.handle) }
   public func hasSubjectAndKey(of other: ParsedCertificate) -> Bool {

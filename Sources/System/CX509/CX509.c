@@ -1,6 +1,7 @@
 #include "CX509.h"
 
 #include <CNIOBoringSSL_err.h>
+#include <CNIOBoringSSL_evp.h>
 #include <CNIOBoringSSL_nid.h>
 #include <CNIOBoringSSL_x509.h>
 
@@ -136,6 +137,35 @@ X509_REQ *cx509_request_parse(const uint8_t *der, size_t count) {
 void cx509_request_free(X509_REQ *request) { X509_REQ_free(request); }
 
 X509_NAME *cx509_request_subject(X509_REQ *request) { return X509_REQ_get_subject_name(request); }
+
+bool cx509_request_key(const uint8_t *der, size_t count, struct cx509_key *facts) {
+  const uint8_t *end = der + count;
+  X509_REQ *request = d2i_X509_REQ(NULL, &der, (long)count);
+  EVP_PKEY *key = request ? X509_REQ_get0_pubkey(request) : NULL;
+  int type = key ? EVP_PKEY_id(key) : EVP_PKEY_NONE;
+  *facts = (struct cx509_key){
+      .is_rsa = type == EVP_PKEY_RSA,
+      .is_ecdsa = type == EVP_PKEY_EC,
+      .is_ed25519 = type == EVP_PKEY_ED25519,
+  };
+  if (facts->is_rsa || facts->is_ecdsa || facts->is_ed25519) {
+    facts->bits = facts->is_rsa ? 8 * EVP_PKEY_size(key) : EVP_PKEY_bits(key);
+    facts->has_signed = X509_REQ_verify(request, key) == 1;
+  }
+  bool is_well_formed = request && der == end;
+  X509_REQ_free(request);
+  ERR_clear_error();
+  return is_well_formed;
+}
+
+bool cx509_has_key_of_request(X509 *certificate, const uint8_t *der, size_t count) {
+  X509_REQ *request = d2i_X509_REQ(NULL, &der, (long)count);
+  EVP_PKEY *wanted = request ? X509_REQ_get0_pubkey(request) : NULL, *issued = X509_get0_pubkey(certificate);
+  bool is_same = wanted && issued && EVP_PKEY_cmp(wanted, issued) == 1;
+  X509_REQ_free(request);
+  ERR_clear_error();
+  return is_same;
+}
 
 X509_CRL *cx509_crl_parse(const uint8_t *der, size_t count, size_t *offset) {
   const uint8_t *next = der + *offset;

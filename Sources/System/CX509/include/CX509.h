@@ -69,6 +69,21 @@ void cx509_request_free(struct X509_req_st *_Nonnull request);
 /// Returns the subject, which lives as long as the request.
 struct X509_name_st *_Nonnull cx509_request_subject(struct X509_req_st *_Nonnull request);
 
+/// The public key of a request. If it can't be read or has another algorithm, all fields are zero.
+struct cx509_key {
+  bool is_rsa;
+  bool is_ecdsa;
+  bool is_ed25519;
+  /// The size of the curve, or of the modulus rounded up to whole bytes.
+  int bits;
+  /// Whether the request is signed with this key.
+  bool has_signed;
+};
+
+/// Returns false for bytes that are not one PKCS #10 request in DER.
+bool cx509_request_key(const uint8_t *_Nonnull der, size_t count, struct cx509_key *_Nonnull key);
+bool cx509_has_key_of_request(struct x509_st *_Nonnull certificate, const uint8_t *_Nonnull der, size_t count);
+
 /// Parses the revocation list that begins at `offset`, and moves `offset` behind it. Returns null if it is malformed.
 struct X509_crl_st *_Nullable cx509_crl_parse(const uint8_t *_Nonnull der, size_t count, size_t *_Nonnull offset);
 void cx509_crl_free(struct X509_crl_st *_Nonnull list);

@@ -108,7 +108,7 @@ extension PodValidation {
 
   private mutating func validateProjected(_ value: Value, _ path: FieldPath) {
     validateMode(value["defaultMode"], path.child("defaultMode"))
-    var files: Set<String> = []
+    var files: ProjectedFiles = ProjectedFiles(volume: path)
     for (index, source) in value["sources"].elements.enumerated() {
       let place = path.child("sources").index(index)
       if source.members.count > 1 {
@@ -121,6 +121,8 @@ extension PodValidation {
           require(["name"], of: part.value, partPath)
           validateItems(part.value["items"], partPath.child("items"))
         case "downwardAPI": validateDownward(part.value["items"], partPath)
+        case "clusterTrustBundle": validate(trustBundle: part.value, partPath, &files)
+        case "podCertificate": validate(podCertificate: part.value, partPath, &files)
         case "serviceAccountToken":
           validateLocalPath(part.value["path"], path.child("path"))
           let seconds = part.value["expirationSeconds"].integer ?? 3600
@@ -132,7 +134,7 @@ extension PodValidation {
         default: break
         }
         for item in part.value["items"].elements {
-          guard let file = item["path"].string, !file.isEmpty, !files.insert(file).inserted else { continue }
+          guard let file = item["path"].string, !file.isEmpty, !files.paths.insert(file).inserted else { continue }
           let shown = part.key == "downwardAPI" ? item["path"] : part.value["name"].asText
           errors.append(.invalid(path, shown, "conflicting duplicate paths"))
         }
@@ -176,7 +178,7 @@ extension PodValidation {
   }
 
   /// Validates the path of a file in a volume. Names that begin with `..` are reserved for the node.
-  private mutating func validateLocalPath(_ value: Value, _ path: FieldPath) {
+  mutating func validateLocalPath(_ value: Value, _ path: FieldPath) {
     required(value, path) { text in
       TextRule.descendingPath(text)
         + (text.utf8.starts(with: "..".utf8) && !text.hasPrefix("../") ? ["must not start with '..'"] : [])

@@ -306,6 +306,7 @@ extension ResourceDefinition {
       schema: schema("certificates.v1.CertificateSigningRequest"),
       selectableFields: [SelectableField("spec.signerName")], printer: .certificateSigningRequest,
       strategy: CertificateSigningRequestStrategy()),
+    clusterTrustBundle, podCertificateRequest,
     ResourceDefinition(
       kind: kind("coordination.k8s.io", "Lease"), plural: "leases", isNamespaced: true,
       schema: schema("coordination.v1.Lease"), printer: .lease, strategy: CommonStrategy.lease),

@@ -142,6 +142,7 @@ extension SchemaDefaults {
   ]
 
   private static let constants: [String: [(String, Value)]] = [
+    "certificates.v1.PodCertificateRequestSpec": [("maxExpirationSeconds", 86_400)],
     "core.v1.PodSpec": [
       ("restartPolicy", "Always"), ("terminationGracePeriodSeconds", 30),
       ("dnsPolicy", "ClusterFirst"), ("securityContext", [:]),

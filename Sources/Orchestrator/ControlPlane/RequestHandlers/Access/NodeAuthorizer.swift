@@ -17,6 +17,8 @@ import Primitives
 /// | nodes | delete | its own, by `martlet leave`: see `LeftNode` |
 /// | events in `events.k8s.io` | create, update, patch | from Kubernetes 1.35 on |
 /// | volumeattachments | get | its own |
+/// | clustertrustbundles | get, list, watch | from Kubernetes 1.37 on |
+/// | podcertificaterequests | create, get; list and watch by `spec.nodeName` | its own, from 1.37 on |
 /// | resourceslices | get, update, patch, delete; list, watch and deletecollection by `spec.nodeName` | its own |
 ///
 /// Every node also serves Ingresses. So it may read the TLS Secrets that Ingresses of our class refer to: each by its
@@ -47,6 +49,9 @@ package struct NodeAuthorizer: Sendable {
     guard let refusal = authorizer.refusal(of: info, by: user) else { return nil }
     guard let node = node(asking: info, as: user) else { return refusal }
     if await isNeeded(by: node, info) { return nil }
+    if info.resource == "podcertificaterequests", let why: String = Self.objection(toCertificateRequest: info) {
+      return "\(refusal): \(why)"
+    }
     return info.resource == "pods" && info.verb != "get"
       ? refusal + ": can only list/watch pods with spec.nodeName field selector"
       : refusal + ": no relationship found between node '\(node)' and this object"
@@ -61,10 +66,39 @@ package struct NodeAuthorizer: Sendable {
   /// Nil unless a node makes a request that a relationship could allow.
   private func node(asking info: RequestInfo, as user: UserInfo) -> String? {
     guard authorizer.authorizesNodes, let node = user.nodeName, !node.isEmpty, info.isResource,
-      info.filteredForNodes != nil || info.isLeaving
+      info.filteredForNodes != nil || info.isLeaving || isAboutPodCertificates(info)
         || Self.verbs["\(info.group)/\(info.resourceText)"]?.contains(info.verb) == true
     else { return nil }
     return node
+  }
+
+  private func isAboutPodCertificates(_ info: RequestInfo) -> Bool {
+    guard info.group == "certificates.k8s.io", reader.scheme().version.has(.podCertificateRequest) else { return false }
+    return info.resource == "podcertificaterequests"
+      || info.resourceText == "clustertrustbundles" && ["get", "list", "watch"].contains(info.verb)
+  }
+
+  /// Why a refused request for PodCertificateRequests is refused; nil if only the object's node decides.
+  private static func objection(toCertificateRequest info: RequestInfo) -> String? {
+    if !info.subresource.isEmpty { return "nodes may not access the status subresource of PodCertificateRequests" }
+    return switch info.verb {
+    case "get": nil
+    case "list", "watch": "can only list/watch podcertificaterequests with nodeName field selector"
+    default: "nodes may not \(info.verb) podcertificaterequests"
+    }
+  }
+
+  /// `NodeRestriction` checks what a node creates.
+  private func allowsCertificateRequest(_ info: RequestInfo, by node: String) async -> Bool {
+    guard info.subresource.isEmpty else { return false }
+    switch info.verb {
+    case "create": return true
+    case "list", "watch": return info.selectedNode == node
+    case "get":
+      let request: Value? = try? await reader.find(info.group, info.resource, info.namespace, info.name)
+      return request?["spec"]["nodeName"].string == node
+    default: return false
+    }
   }
 
   /// What a node may do with related objects, by group and resource.
@@ -80,6 +114,8 @@ package struct NodeAuthorizer: Sendable {
   private func isNeeded(by node: String, _ info: RequestInfo) async -> Bool {
     if info.selectsIngressCertificates || info.filteredForNodes != nil { return true }
     if info.isLeaving { return info.group.isEmpty && info.subresource.isEmpty && info.name == node }
+    if info.resource == "clustertrustbundles" { return true }
+    if info.resource == "podcertificaterequests" { return await allowsCertificateRequest(info, by: node) }
     if info.resource == "events" { return reader.scheme().version.has(.eventsGroupInStandardRoles) }
     if ["list", "watch", "deletecollection"].contains(info.verb) {
       if info.resource == "resourceslices" { return info.selectedNode == node }

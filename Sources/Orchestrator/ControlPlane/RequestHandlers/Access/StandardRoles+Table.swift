@@ -499,6 +499,25 @@ extension StandardRoles {
     system:node
       create,patch,update events. events
     """,
+    .clusterTrustBundle: """
+    system:cluster-trust-bundle-discovery
+      read certificates. clustertrustbundles
+      subjects Group=system:serviceaccounts
+    system:controller:kube-apiserver-serving-clustertrustbundle-publisher
+      controller
+      attest certificates. signers kubernetes.io/kube-apiserver-serving
+      create,delete,list,update,watch certificates. clustertrustbundles
+      events
+    system:node
+      read certificates. clustertrustbundles
+    """,
+    .podCertificateRequest: """
+    system:controller:podcertificaterequestcleaner
+      controller
+      read,delete certificates. podcertificaterequests
+    system:node
+      read,create certificates. podcertificaterequests
+    """,
     .componentFlagz: """
     system:monitoring
       get url /flagz

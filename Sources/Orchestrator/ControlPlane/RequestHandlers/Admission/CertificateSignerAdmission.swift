@@ -5,14 +5,17 @@ import SwiftASN1
 import TLSTrust
 import TextFiles
 
-/// The admission plugins CertificateApproval, CertificateSigning and CertificateSubjectRestriction, and the validation
-/// of a CertificateSigningRequest that needs a parser of certificates. To approve or sign a request, a user needs a
-/// permission on its signer, too: a certificate is as good as the user that it names.
+/// The admission plugins CertificateApproval, CertificateSigning, CertificateSubjectRestriction and
+/// ClusterTrustBundleAttest, and the validation of a CertificateSigningRequest that needs a parser of certificates. To
+/// approve or sign a request, a user needs a permission on its signer, too: a certificate is as good as the user that it
+/// names.
 ///
 /// | write | right on `signers`, by the signer's name or by `DOMAIN/*` |
 /// |---|---|
 /// | `certificatesigningrequests/approval` | `approve` |
 /// | `certificatesigningrequests/status` with another certificate or other conditions | `sign` |
+/// | `podcertificaterequests/status` with any change of the status | `sign` |
+/// | `clustertrustbundles` with a signer, unless only owners and finalizers change | `attest` |
 ///
 /// Source: Kubernetes, "Certificates and Certificate Signing Requests", authorization.
 struct CertificateSignerAdmission: Sendable {
@@ -39,6 +42,11 @@ struct CertificateSignerAdmission: Sendable {
     _ request: Value, from before: Value, _ resource: ResourceDefinition, subresource: String, by author: UserInfo?
   ) async throws(StatusError) {
     guard let author, resource.kind.group == Self.certificates else { return }
+    if resource.isTrustBundle { return try await checkAttestation(of: request, from: before, resource, by: author) }
+    if resource.isPodCertificateRequest {
+      return try await checkAnswer(to: request, from: before, resource, by: author)
+    }
+    guard resource.kind.kind == "CertificateSigningRequest" else { return }
     if before.isNull { return try Self.checkSubject(of: request, resource) }
     let verb: String
     switch subresource {
@@ -53,16 +61,46 @@ struct CertificateSignerAdmission: Sendable {
     default: return
     }
     let signer = before["spec"]["signerName"].string ?? ""
+    if await allows(author, to: verb, for: signer) { return }
+    throw .forbidden(
+      resource.groupResource, name: before["metadata"]["name"].string ?? "",
+      why: "user not permitted to \(verb) requests with signerName \(quoted(signer))")
+  }
+
+  private func checkAttestation(
+    of bundle: Value, from before: Value, _ resource: ResourceDefinition, by author: UserInfo
+  ) async throws(StatusError) {
+    guard let signer: String = bundle["spec"]["signerName"].string, !signer.isEmpty,
+      EscalationCheck.withoutGarbageCollectionFields(bundle) != EscalationCheck.withoutGarbageCollectionFields(before),
+      await !allows(author, to: "attest", for: signer)
+    else { return }
+    throw .forbidden(
+      resource.groupResource, name: AnyObjectView(bundle).name,
+      why: "user not permitted to attest for signerName \(quoted(signer))")
+  }
+
+  /// Kubernetes checks this permission in the kind's validation, so the refusal is a 422.
+  private func checkAnswer(
+    to request: Value, from before: Value, _ resource: ResourceDefinition, by author: UserInfo
+  ) async throws(StatusError) {
+    // Validation has made sure that a status changes only by getting its condition.
+    let signer: String = request["spec"]["signerName"].string ?? ""
+    guard before["status"]["conditions"].isEmpty, !request["status"]["conditions"].isEmpty,
+      await !allows(author, to: "sign", for: signer)
+    else { return }
+    let why: String = "User \(quoted(author.name)) is not permitted to \"sign\" for signer \(quoted(signer))"
+    throw .invalid(resource.kind, name: AnyObjectView(request).name, [.forbidden(FieldPath("spec.signerName"), why)])
+  }
+
+  private func allows(_ author: UserInfo, to verb: String, for signer: String) async -> Bool {
     let domain = signer.prefix { $0 != "/" }
     for name in [signer, "\(domain)/*"] {
       var right = RequestInfo(path: "", verb: verb)
       right.isResource = true
       (right.group, right.resource, right.name) = (Self.certificates, "signers", name)
-      if await roles.finalRefusal(of: right, by: author) == nil { return }
+      if await roles.finalRefusal(of: right, by: author) == nil { return true }
     }
-    throw .forbidden(
-      resource.groupResource, name: before["metadata"]["name"].string ?? "",
-      why: "user not permitted to \(verb) requests with signerName \(quoted(signer))")
+    return false
   }
 
   private static func checkSubject(of request: Value, _ resource: ResourceDefinition) throws(StatusError) {

@@ -20,7 +20,7 @@ struct EscalationCheck: Sendable {
   }
 
   /// Deletion and garbage collection write these fields, and they grant nothing.
-  private static func withoutGarbageCollectionFields(_ object: Value) -> Value {
+  static func withoutGarbageCollectionFields(_ object: Value) -> Value {
     var object = object
     for field in ["ownerReferences", "finalizers", "managedFields", "resourceVersion"] {
       object["metadata"][field] = .null

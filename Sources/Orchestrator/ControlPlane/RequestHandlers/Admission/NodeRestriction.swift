@@ -15,6 +15,7 @@ import TLSTrust
 /// | claims | the status fields that report a resize |
 /// | signing requests for a node's certificates | with its own name |
 /// | tokens | see `TokenAudienceRestriction` |
+/// | PodCertificateRequests: create | see `PodCertificateRestriction` |
 ///
 /// No role lifts these limits. `NodeAuthorizer` limits what nodes read. Source: Kubernetes' plugin of this name.
 struct NodeRestriction: Sendable {
@@ -28,6 +29,7 @@ struct NodeRestriction: Sendable {
   private static let claimFields: [String] = ["resourceClaimStatuses", "extendedResourceClaimStatus"]
 
   let reader: ObjectReader
+  let roles: RoleAuthorizer
 
   // MARK: Requests
 
@@ -58,6 +60,8 @@ struct NodeRestriction: Sendable {
       if subresource == "status" || subresource == "eviction" { return nil }
       return "unexpected pod subresource \(quoted(subresource)), only 'status' and 'eviction' are allowed"
     case ("", "persistentvolumeclaims"): return subresource == "status" ? nil : "may only update PVC status"
+    case ("certificates.k8s.io", "podcertificaterequests") where call.resource.isPodCertificateRequest:
+      return verb == "create" ? nil : "unexpected operation \(verb.hasPrefix("delete") ? "DELETE" : "UPDATE")"
     case ("coordination.k8s.io", "leases") where call.namespace != "kube-node-lease":
       return "can only access leases in the \"kube-node-lease\" system namespace"
     // A new object's name is in the body.
@@ -89,16 +93,15 @@ struct NodeRestriction: Sendable {
   /// Checks a new object.
   ///
   /// - Throws: 403 where it isn't one that a node may make for itself.
-  func checkCreation(
-    of object: Value, by node: String, in resource: ResourceDefinition
-  ) async throws(StatusError) {
-    guard let why: String = try await objection(toNew: object, by: node, in: resource) else { return }
-    throw .forbidden(resource.groupResource, name: Admission.nameForRefusals(of: object), why: why)
+  func checkCreation(of object: Value, by node: String, _ write: WriteRequest) async throws(StatusError) {
+    guard let why: String = try await objection(toNew: object, by: node, write) else { return }
+    throw .forbidden(write.resource.groupResource, name: Admission.nameForRefusals(of: object), why: why)
   }
 
   private func objection(
-    toNew object: Value, by node: String, in resource: ResourceDefinition
+    toNew object: Value, by node: String, _ write: WriteRequest
   ) async throws(StatusError) -> String? {
+    let resource: ResourceDefinition = write.resource
     if let why: String = Self.objection(toName: AnyObjectView(object).name, in: resource, by: node) { return why }
     switch (resource.kind.group, resource.plural) {
     case ("", "nodes"):
@@ -112,6 +115,8 @@ struct NodeRestriction: Sendable {
       guard let subject = CertificateSignerAdmission.subject(of: object) else { return "unable to parse csr" }
       return subject.commonName == "system:node:\(node)"
         ? nil : "can only create a node CSR with CN=system:node:\(node)"
+    case ("certificates.k8s.io", "podcertificaterequests") where resource.isPodCertificateRequest:
+      return try await PodCertificateRestriction(reader: reader, roles: roles).objection(to: object, by: node, write)
     case ("", "pods"):
       if let why: String = MirrorPodRestriction.objection(to: PodView(object), by: node) { return why }
       guard let own: Value = try await reader.find("", "nodes", "", node) else {

@@ -34,7 +34,8 @@ package struct Registry: Sendable {
       plugins: plugins, random: environment.random)
     let allocator = ServiceAllocator(allocation: allocation, store: store, cache: cache, random: environment.random)
     admission = AdmissionChain(
-      plugins: plugins, dynamicAdmission: dynamicAdmission, nodeRestriction: NodeRestriction(reader: reader),
+      plugins: plugins, dynamicAdmission: dynamicAdmission,
+      nodeRestriction: NodeRestriction(reader: reader, roles: roles),
       certificateSigner: CertificateSignerAdmission(roles: roles),
       claimStatus: ClaimStatusAdmission(roles: roles, plugins: plugins),
       escalation: EscalationCheck(roles: roles, reader: reader),

@@ -57,7 +57,7 @@ package final class AdmissionChain: Sendable {
       case .nodeRestriction:
         guard let node = write.options.author?.nodeName else { continue }
         if write.isCreate {
-          try await nodeRestriction.checkCreation(of: state.object, by: node, in: write.resource)
+          try await nodeRestriction.checkCreation(of: state.object, by: node, write)
         } else {
           if write.resource.isPod { NodeRestriction.keepClaims(of: &state.object, from: state.old) }
           try NodeRestriction.checkChange(of: state.object, from: state.old, by: node, in: write.resource)
@@ -103,6 +103,9 @@ package final class AdmissionChain: Sendable {
         Self.detectNoOp(&state)
       case .serviceAllocation:
         try allocator.allocate(&state.object, from: state.old, &state.allocation)
+      case .validation where CertificateContents.concerns(write.resource):
+        try CertificateContents.validate(
+          state.object, from: state.old, write.resource, subresource: write.subresource, now: write.now)
       case .validation:
         if write.isCreate {
           try write.resource.validate(state.object)
@@ -114,7 +117,7 @@ package final class AdmissionChain: Sendable {
       case .timeZoneValidation:
         try Admission.checkTimeZone(of: state.object, write.resource)
       case .certificateSigner:
-        guard write.resource.kind.kind == "CertificateSigningRequest" else { continue }
+        guard write.resource.kind.group == "certificates.k8s.io" else { continue }
         try await certificateSigner.check(
           state.object, from: state.old, write.resource, subresource: write.subresource, by: write.options.author)
       case .claimStatus:

@@ -40,7 +40,7 @@ enum WriteStep: CaseIterable {
   case timeZoneValidation
 
   // Validating admission.
-  /// CertificateApproval and CertificateSigning.
+  /// CertificateApproval, CertificateSigning and ClusterTrustBundleAttest.
   case certificateSigner
   case claimStatus
   /// PodResizeValidator and NodeDeclaredFeatureValidator.
