@@ -128,7 +128,7 @@ struct DeletedObjects: Sendable {
       || view.annotations.has("endpoints.kubernetes.io/last-change-trigger-time")
       || view.labels.has("kube-aggregator.kubernetes.io/automanaged")
       || object.isKind("ServiceAccount") && view.name == "default"
-      || object.isKind("ConfigMap") && view.name == "kube-root-ca.crt"
+      || object.isKind("ConfigMap") && view.name == "kube-root-ca.crt" || object.isIssuedByCluster
   }
 
   /// What `Deletions` reads of an object. Annotations are left out, because they may hold a copy of a Secret.

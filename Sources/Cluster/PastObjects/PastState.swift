@@ -91,6 +91,13 @@ extension Value {
     GroupVersionKind(of: self).map { $0.kind == kind && $0.group == group } ?? false
   }
 
+  /// Whether this is a kubelet's request for a certificate, or the ClusterTrustBundle that the controllers publish.
+  var isIssuedByCluster: Bool {
+    isKind("PodCertificateRequest", in: "certificates.k8s.io")
+      || isKind("ClusterTrustBundle", in: "certificates.k8s.io")
+        && AnyObjectView(self).name.hasPrefix("kubernetes.io:kube-apiserver-serving:")
+  }
+
   var isClaim: Bool { isKind("PersistentVolumeClaim") }
 
   /// Whether deleting the object deletes others that name no owner.

@@ -97,7 +97,7 @@ public struct UndeletePlan: Sendable {
       let manifest: Value = object.manifest
       return manifest.members.count == 3 && manifest["metadata"].members.count == 2
     }
-    return object.isKind("ConfigMap") && view.name == "kube-root-ca.crt"
+    return object.isKind("ConfigMap") && view.name == "kube-root-ca.crt" || object.isIssuedByCluster
   }
 
   static func hasFinished(_ object: Value) -> Bool {

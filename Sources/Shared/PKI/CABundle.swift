@@ -1,5 +1,6 @@
 import Foundation
 import SwiftASN1
+import TLSTrust
 import TextFiles
 import X509
 
@@ -8,6 +9,8 @@ public struct CABundle: Sendable {
   /// The file next to `ca.crt` that lists the hashes of the cluster's former CAs, one per line. A saved join command
   /// may still use one of these hashes.
   public static let formerFile: String = "ca.former"
+  /// The signer under which the cluster publishes its CAs as a ClusterTrustBundle.
+  public static let servingSigner: String = "kubernetes.io/kube-apiserver-serving"
   private static let mostFormer: Int = 1_024
   private static let algorithms: [Certificate.SignatureAlgorithm] = [
     .ecdsaWithSHA256, .sha256WithRSAEncryption, .ed25519,
@@ -20,6 +23,15 @@ public struct CABundle: Sendable {
   /// The bundle's certificates, skipping any that can't be parsed.
   public var certificates: [Certificate] {
     PEM.all("CERTIFICATE", in: pem).compactMap { try? Certificate(pemEncoded: $0) }
+  }
+
+  /// The PEM blocks that a ClusterTrustBundle accepts: the certificates of CAs, each once.
+  public var trustAnchors: [String] {
+    var seen: Set<String> = []
+    return PEM.all("CERTIFICATE", in: pem).filter { text in
+      guard let block = try? PEMDocument(pemString: text), block.discriminator == "CERTIFICATE" else { return false }
+      return ParsedCertificate(der: block.derBytes)?.isCA == true && seen.insert(text).inserted
+    }
   }
 
   /// Whether a `--ca-cert-hash` is that of this CA, or of one that it has replaced in the data directory.

@@ -121,6 +121,7 @@ package final class ClusterSimulation {
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
     cluster.storage.onRelease = data.checkWriters
+    cluster.observers.append { TrustObjects.check($0, story) }
     let readiness: ReadinessChecker = ReadinessChecker(cluster: cluster)
     cluster.observers.append(readiness.check(_:))
     for node in cluster.nodes {

@@ -45,12 +45,27 @@ final class RotationObjects {
     }
   }
 
-  /// - Returns: a line for each namespace whose pods get a different `ca.crt` from the machines' own.
+  /// - Returns: a line for each namespace whose pods get a different `ca.crt` from the machines' own, and one for
+  ///   an outdated ClusterTrustBundle.
   func outdatedPodBundles(except skipped: [String]) async throws -> [String] {
     if skipped.contains(Self.podBundle) { return [] }
     return try await client.list(.configMaps, fieldSelector: FieldSelector.text(name: Self.podBundle))["items"].elements
       .filter { $0["data"]["ca.crt"].string?.contains(keys.bundle) != true }
-      .map { "the controllers have not updated the ConfigMap \(ObjectKey($0))" }
+      .map { "the controllers have not updated the ConfigMap \(ObjectKey($0))" } + outdatedTrustBundles()
+  }
+
+  private func outdatedTrustBundles() async throws -> [String] {
+    let anchors: [String] = CABundle(keys.bundle).trustAnchors
+    let selector: String = "spec.signerName=" + CABundle.servingSigner
+    do {
+      let bundles: [Value] = try await client.list(.clusterTrustBundles, fieldSelector: selector)["items"].elements
+      let published: [String] = bundles.flatMap { CABundle($0["spec"]["trustBundle"].string ?? "").trustAnchors }
+      // Controllers that publish no bundle at all hold up no rotation.
+      return bundles.isEmpty || anchors.allSatisfy(published.contains)
+        ? [] : ["the controllers have not updated the ClusterTrustBundle of \(CABundle.servingSigner)"]
+    } catch let error as StatusError where error.code == 404 {
+      return []
+    }
   }
 
   /// Sends the step to the nodes that lack it.

@@ -18,6 +18,8 @@ public struct ControllerManager: Sendable {
   private let log: Logger
   /// The retention of the cluster's archive, as a duration's text; nil for the default.
   public var archiveRetention: String?
+  /// The age at which a PodCertificateRequest is deleted. Source: kube-controller-manager.
+  public var podCertificateRequestLifetime: Duration = .seconds(900)
 
   /// How much longer than for all other kinds the controllers wait for the list of Secrets.
   private static let secretsWait: Duration = .seconds(10)
@@ -57,7 +59,9 @@ public struct ControllerManager: Sendable {
         let context = ControllerContext(
           client: client, rootCertificates: certificates, monitoring: monitoring, authority: authority, log: log)
         await onEventLoops {
-          await Self.work(context, podCIDRAllocators, loadBalancer, addOnObjects, accounts, archiveRetention)
+          await Self.work(
+            context, podCIDRAllocators, loadBalancer, addOnObjects, accounts, archiveRetention,
+            podCertificateRequestLifetime)
         }
       }
     }
@@ -65,7 +69,8 @@ public struct ControllerManager: Sendable {
 
   private static func work(
     _ context: ControllerContext, _ podCIDRAllocators: [PodCIDRAllocator], _ loadBalancer: LoadBalancerSettings,
-    _ addOnObjects: [AddOnObject], _ accounts: ControllerAccounts?, _ archiveRetention: String?
+    _ addOnObjects: [AddOnObject], _ accounts: ControllerAccounts?, _ archiveRetention: String?,
+    _ requestLifetime: Duration
   ) async {
     let quotas: ResourceQuotaController = ResourceQuotaController(context)
     var controllers: [(ControllerAccounts.Identity, @Sendable () async -> Void)] = [
@@ -110,6 +115,7 @@ public struct ControllerManager: Sendable {
     controllers.append(("generic-garbage-collector", garbage.run))
     let ranges: Informer = garbage.informer(.serviceCIDRs)
     controllers.append(("service-cidrs-controller", ServiceCIDRController(context, ranges: ranges).run))
+    controllers += podCertificateControllers(context, garbage, accounts, requestLifetime)
     let devices: DeviceCaches = DeviceCaches(garbage)
     quotas.follow(claims: devices.claims, classes: garbage.informer(.deviceClasses), context)
     // Only kube-apiserver requires the accounts. Martlet's own server releases quota with each write.
@@ -127,6 +133,27 @@ public struct ControllerManager: Sendable {
       for (identity, run) in controllers {
         group.addTask { if let accounts { await accounts.run(as: identity, context, run) } else { await run() } }
       }
+    }
+  }
+
+  /// These controllers start, and get their service accounts, only once the API server has their kinds.
+  private static func podCertificateControllers(
+    _ context: ControllerContext, _ garbage: GarbageCollector, _ accounts: ControllerAccounts?, _ lifetime: Duration
+  ) -> [(ControllerAccounts.Identity, @Sendable () async -> Void)] {
+    let bundles: Informer = garbage.informer(.clusterTrustBundles)
+    let requests: Informer = garbage.informer(.podCertificateRequests)
+    let publisher: TrustBundlePublisher = TrustBundlePublisher(context, bundles: bundles)
+    let cleaner = PodCertificateRequestCleaner(context, requests: requests, lifetime: lifetime)
+    let controllers: [(Informer, ControllerAccounts.Identity, @Sendable () async -> Void)] = [
+      (bundles, "kube-apiserver-serving-clustertrustbundle-publisher", publisher.run),
+      (requests, "podcertificaterequestcleaner", cleaner.run),
+    ]
+    return controllers.map { informer, identity, run in
+      @Sendable func start() async {
+        await informer.waitUntilSynced()
+        if let accounts { await accounts.run(as: identity, context, run) } else { await run() }
+      }
+      return (.manager, start)
     }
   }
 

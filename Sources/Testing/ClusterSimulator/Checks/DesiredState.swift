@@ -54,6 +54,7 @@ struct DesiredState {
     case "ResourceQuota":
       return status["used"]["pods"].string == String(state.largePodCount) ? nil : "has a wrong count"
     case "ServiceCIDR": return object.finalizers.isEmpty ? "has no finalizer" : nil
+    case "ClusterRoleBinding", "PodCertificateRequest": return TrustObjects.difference(of: object, kind, in: state)
     case "PersistentVolume": return object.isDiscardable ? "is not reclaimed" : nil
     case "VolumeAttachment":
       let isNeeded: Bool = state.all("PersistentVolumeClaim").contains { claim in

@@ -82,10 +82,12 @@ final class Cluster: @unchecked Sendable {
         var monitoring = NodeMonitoring()
         // A forced detach deliberately breaks the guarantee that a volume has one writer, so turn it off.
         monitoring.forcesDetachOnTimeout = false
-        await ControllerManager(
+        var manager: ControllerManager = ControllerManager(
           client: try client(as: "system:kube-controller-manager"), identity: world.current.identity,
-          rootCertificates: "simulated", monitoring: monitoring, podCIDRAllocators: allocators, log: story.log
-        ).run()
+          rootCertificates: TrustObjects.rootCertificates(on: machine), monitoring: monitoring,
+          podCIDRAllocators: allocators, log: story.log)
+        manager.podCertificateRequestLifetime = TrustObjects.requestLifetime
+        await manager.run()
       }
       add(.scheduler, on: machine) { [self] in
         let client: APIClient = try client(as: "system:kube-scheduler")

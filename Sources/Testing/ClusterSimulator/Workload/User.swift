@@ -7,6 +7,7 @@ import SimulatedMachines
 struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
+    case trustBundles, certificateRequest
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
     case harmfulDaemon, statefulSetMistake, preemption, pinnedPods, serviceRange
 
@@ -74,6 +75,8 @@ struct User {
     case .restartRules:
       guard state.all("Node").contains(where: { $0.status.has("declaredFeatures") }) else { return }
       try await manage(.deployments, RestartRules.deployment)
+    case .trustBundles: try await useTrustBundles()
+    case .certificateRequest: try await requestPodCertificate()
     case .owners: try await buildFamily()
     case .oddOwners: try await nameOddOwner()
     case .journal: await writeJournal()
