@@ -125,7 +125,7 @@ folder("Sources/Shared") {
   library("Diagnostics", strict + unoptimized).uses("Compression Linux Primitives ArgumentParser Logging NIOCore")
   library("TLSTrust", looseImports + optimizedForSize)
     .uses("CX509 Primitives TextFiles NIOCore NIOPosix NIOSSL NIOTLS")
-  library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto TLSTrust")
+  library("PKI", strict + optimizedForSize).uses("TextFiles Primitives X509 SwiftASN1 Crypto _CryptoExtras TLSTrust")
   library("EventLoops", strict + noExclusivityChecks).uses("HostEnvironment NIOCore")
   library("HTTP2", strict + inlinable).uses("Primitives Compression NIOCore")
   library("HTTP1Client", strict + inlinable)

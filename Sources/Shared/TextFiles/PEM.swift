@@ -53,6 +53,12 @@ public enum PEM {
     blocks(in: text).filter { $0.label.hasSuffix(label) }.map(\.text)
   }
 
+  /// Every certificate, without header lines.
+  public static func certificates(in text: String) -> [String] {
+    blocks(in: text).filter { $0.label == "CERTIFICATE" && $0.endLabel == $0.label }
+      .map { Block(label: $0.label, body: $0.body, endLabel: $0.label).text }
+  }
+
   private static func blocks(in text: String) -> [Block] {
     var blocks: [Block] = []
     var isInside = false
