@@ -256,7 +256,7 @@ folder("Sources/Orchestrator/Node") {
     .uses("HostEnvironment Primitives KubeAPI KubeYAML KubeClient HTTP1Client HTTP2 HTTPServer CLinux Prometheus")
     .uses("Netfilter PKI SPDY TextFiles ClusterDNS Containers Images KubeKinds Linux NodeNetwork PluginRPC")
     .uses("VolumeMounts Devices X509 Crypto NIOCore NIOPosix NIOSSL Logging SwiftASN1 CommonKinds KubeSchema TLSTrust")
-    .uses("Diagnostics NIOHTTP1 NIOTLS LocalVolumeRules ClusterHealth")
+    .uses("Diagnostics NIOHTTP1 NIOTLS LocalVolumeRules ClusterHealth SwiftProtobuf")
 }
 
 folder("Sources/Cluster") {
@@ -399,7 +399,7 @@ folder("Tests/Orchestrator") {
   tests("NodeAgentTests", looseImports, data: ["Golden"])
     .uses("HostEnvironment KubeAPI NodeAgent Netfilter CLinux HTTP1Client HTTPServer TestKit martlet-shim-fixture DNS")
     .uses("SPDY ClusterDNS Containers Images KubeClient Linux Primitives HTTP2 PluginRPC VolumeMounts Devices CRIProto")
-    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy LocalVolumeRules")
+    .uses("Logging NIOCore NIOPosix SwiftProtobuf KubeKinds KubeSchema ServiceProxy LocalVolumeRules PKI")
 }
 
 folder("Tests/Shared") {

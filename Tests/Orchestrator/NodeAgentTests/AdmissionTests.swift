@@ -154,6 +154,8 @@ import Testing
     #expect(
       objection("net/ipv4/tcp_syncookies", SysctlAllowlist(), ["hostNetwork": true])
         == "\"net.ipv4.tcp_syncookies\" not allowed with host net enabled")
+    #expect(objection("net.ipv4.tcp_notsent_lowat", SysctlAllowlist().following { .v136 }) != nil)
+    #expect(objection("net.ipv4.tcp_notsent_lowat", SysctlAllowlist().following { .v137 }) == nil)
     let list = try SysctlAllowlist(unsafe: ["kernel.sem", "net.core.*"])
     #expect(objection("kernel.sem", list) == nil)
     #expect(objection("net.core.somaxconn", list) == nil)

@@ -107,4 +107,17 @@ import Testing
     let fresh = node.status(facts, previous: .null, now: Timestamp(secondsSinceEpoch: 1_000))
     #expect(fresh["allocatable"]["example.com/dongle"].isNull)
   }
+
+  @Test func `from 1.37 on a node reports its user namespace, and its storage in decimal units`() {
+    func status(_ version: KubernetesVersion) -> Value {
+      NodeObject(name: "a", port: 1, runtimeVersion: "", version: version, images: [])
+        .status(facts, previous: .null, now: Timestamp(secondsSinceEpoch: 0))
+    }
+    #expect(!status(.v136)["nodeInfo"].has("runningInUserNamespace"))
+    #expect(status(.v137)["nodeInfo"]["runningInUserNamespace"] == false)
+    #expect(status(.v136)["capacity"]["ephemeral-storage"] == "104857600Ki")
+    #expect(status(.v137)["capacity"]["ephemeral-storage"] == "107374182400")
+    #expect(!MachineFacts.isUserNamespace(map: Array("         0          0 4294967295\n".utf8)))
+    #expect(MachineFacts.isUserNamespace(map: Array("0 1000 1\n1 100000 65536\n".utf8)))
+  }
 }

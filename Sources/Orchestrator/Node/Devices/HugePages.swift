@@ -12,6 +12,9 @@ public struct HugePages: Sendable, Equatable {
 
   public init() {}
 
+  /// The memory that all pools take.
+  public var bytes: Int64 { pools.reduce(0) { $0 + $1.key * $1.value } }
+
   public static func read(from directory: String = "/sys/kernel/mm/hugepages") -> HugePages {
     var pages = HugePages()
     for name in Disk.names(in: directory) {

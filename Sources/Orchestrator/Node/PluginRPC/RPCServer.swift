@@ -5,11 +5,25 @@ import NIOCore
 import NIOPosix
 import SwiftProtobuf
 
-/// Serves unary gRPC methods at a Unix socket that only its owner may use.
+/// Serves gRPC methods at a Unix socket that only its owner may use.
 public enum RPCServer {
   /// The handler of one method.
   public struct Method: Sendable {
+    /// Sends one response of a stream. Throws if the call is over, or the client has fallen too far behind.
+    public typealias Send = @Sendable ([UInt8]) async throws -> Void
+
     let answer: @Sendable ([UInt8]) async throws -> [UInt8]
+    var stream: (@Sendable (Send) async throws -> Void)?
+
+    /// A unary method whose messages are bytes.
+    public init(answer: @escaping @Sendable ([UInt8]) async throws -> [UInt8]) { self.answer = answer }
+
+    /// A method that ignores its request and streams responses. `handle` is cancelled when the client leaves.
+    public static func streaming(_ handle: @escaping @Sendable (Send) async throws -> Void) -> Method {
+      var method: Method = Method { _ in [] }
+      method.stream = handle
+      return method
+    }
 
     /// An `RPCError` that `handle` throws becomes the call's status; any other error has the code `unknown`.
     public static func unary<Request: Message, Response: Message>(
@@ -52,6 +66,7 @@ public enum RPCServer {
 private final class IncomingCalls: GRPCServerDelegate {
   private let methods: [RPCServer.Method]
   private let loop: any EventLoop
+  private var streams: [StreamID: Task<Void, Never>] = [:]
 
   init(methods: [RPCServer.Method], loop: any EventLoop) {
     self.methods = methods
@@ -59,11 +74,24 @@ private final class IncomingCalls: GRPCServerDelegate {
   }
 
   func grpc(_ connection: GRPCServerConnection, unary method: Int, stream: StreamID, message: UnsafeRawBufferPointer) {
-    let (answer, request) = (methods[method].answer, Array(message))
-    loop.makeFutureWithTask { try await answer(request) }.assumeIsolated().whenComplete { result in
+    let (method, request) = (methods[method], Array(message))
+    // Nil is the end of a stream.
+    let outcome: EventLoopPromise<[UInt8]?> = loop.makePromise()
+    if let handle = method.stream {
+      let send: RPCServer.Method.Send = sender(connection, stream)
+      streams[stream] = outcome.completeWithTask {
+        try await handle(send)
+        return nil
+      }
+    } else {
+      outcome.completeWithTask { try await method.answer(request) }
+    }
+    outcome.futureResult.assumeIsolated().whenComplete { result in
+      self.streams[stream] = nil
       guard connection.isOpen(stream) else { return }
       switch result {
-      case .success(let response): response.withUnsafeBytes { _ = connection.respond(stream, $0) }
+      case .success(nil): connection.finish(stream, GRPCStatus(.ok, ""))
+      case .success(let response?): response.withUnsafeBytes { _ = connection.respond(stream, $0) }
       case .failure(let error as RPCError): connection.finish(stream, GRPCStatus(error.code, error.message))
       case .failure(let error): connection.finish(stream, GRPCStatus(.unknown, "\(error)"))
       }
@@ -71,12 +99,28 @@ private final class IncomingCalls: GRPCServerDelegate {
     }
   }
 
-  // No method streams, and a cancelled call runs to its end.
+  private func sender(_ connection: GRPCServerConnection, _ stream: StreamID) -> RPCServer.Method.Send {
+    let bound: NIOLoopBound<GRPCServerConnection> = NIOLoopBound(connection, eventLoop: loop)
+    return { [loop] message in
+      try await loop.submit {
+        guard bound.value.isOpen(stream) else { throw CancellationError() }
+        guard bound.value.queuedBytes(on: stream) <= RPCClient.Limits.messageBytes else {
+          throw RPCError(.resourceExhausted, "the client reads too slowly")
+        }
+        message.withUnsafeBytes { _ = bound.value.send(stream, $0) }
+        bound.value.flush()
+      }.get()
+    }
+  }
+
+  // A unary call runs to its end.
+  func grpc(_: GRPCServerConnection, cancelled stream: StreamID, method: Int) { streams[stream]?.cancel() }
+  func grpcClosed(_: GRPCServerConnection) { for task in streams.values { task.cancel() } }
+
+  // No method takes a stream of requests.
   func grpc(_: GRPCServerConnection, opened method: Int, stream: StreamID, headers: HeaderBlock) {}
   func grpc(_: GRPCServerConnection, received message: UnsafeRawBufferPointer, method: Int, stream: StreamID) {}
   func grpc(_: GRPCServerConnection, halfClosed stream: StreamID, method: Int) {}
-  func grpc(_: GRPCServerConnection, cancelled stream: StreamID, method: Int) {}
   func grpc(_: GRPCServerConnection, writable stream: StreamID, method: Int) {}
   func grpcReadComplete(_: GRPCServerConnection) {}
-  func grpcClosed(_: GRPCServerConnection) {}
 }

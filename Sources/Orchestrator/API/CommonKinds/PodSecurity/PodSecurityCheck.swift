@@ -191,6 +191,7 @@ struct PodSecurityCheck: Sendable {
   /// The minor version that first allowed a sysctl.
   private static func firstVersion(ofSysctl name: String) -> Int {
     if name == "net.ipv4.tcp_rmem" || name == "net.ipv4.tcp_wmem" { return 32 }
+    if SysctlName.tcpTuning.contains(name) { return Feature.tcpTuningSafeSysctls.since.minor }
     guard SysctlName.safe.contains(name) else { return .max }
     if name.hasPrefix("net.ipv4.tcp_keepalive_") || name == "net.ipv4.tcp_fin_timeout" { return 29 }
     return name == "net.ipv4.ip_local_reserved_ports" ? 27 : 0

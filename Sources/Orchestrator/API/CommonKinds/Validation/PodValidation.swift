@@ -180,7 +180,7 @@ package struct PodValidation {
     if !security.isEmpty {
       for (field, choices) in [
         ("fsGroupChangePolicy", ["Always", "OnRootMismatch"]), ("supplementalGroupsPolicy", ["Merge", "Strict"]),
-        ("seLinuxChangePolicy", ["Recursive"]),
+        ("seLinuxChangePolicy", version.has(.seLinuxMount) ? ["MountOption", "Recursive"] : ["Recursive"]),
       ] where !security[field].isNull { supported(security[field], choices, path.child(field)) }
       validateProfiles(security, path)
     }

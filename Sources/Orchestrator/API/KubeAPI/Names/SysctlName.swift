@@ -16,6 +16,9 @@ public struct SysctlName: Sendable, Hashable, CustomStringConvertible {
     "net.ipv4.tcp_syncookies",
   ]
 
+  /// Those that are safe as well from ``Feature/tcpTuningSafeSysctls`` on.
+  public static let tcpTuning: Set<String> = ["net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_slow_start_after_idle"]
+
   public static let mostBytes = 253
   public static let pattern = #"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?"#
 

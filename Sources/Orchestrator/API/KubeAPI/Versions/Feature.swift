@@ -84,6 +84,10 @@ public struct Feature: Sendable {
   public static let resourceMetricsV1: Feature = Feature(since: .v137)
   public static let definitionDetailColumns: Feature = Feature(since: .v137)
   public static let resourceSlicePoolSelector: Feature = Feature(since: .v137)
+  public static let sandboxConditionMessage: Feature = Feature(since: .v137)
+  public static let pullSecretWarningAfterFailure: Feature = Feature(since: .v137)
+  public static let sidecarStorageLimits: Feature = Feature(since: .v137)
+  public static let decimalStorageCapacity: Feature = Feature(since: .v137)
   public static let tcpTuningSafeSysctls: Feature = Feature(since: .v137)
 }
 

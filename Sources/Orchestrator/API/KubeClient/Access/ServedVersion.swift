@@ -67,6 +67,9 @@ public final class ServedVersion: Sendable {
 }
 
 extension APIClient {
+  /// Reads the version now, for a decision that must not miss a raise of a few seconds ago.
+  public func refreshServedVersion() async throws { servedVersion.take(try await get("/version")) }
+
   /// Keeps ``servedVersion`` at the API server's version, from the next request on and until the task is cancelled.
   ///
   /// - Parameter limit: `--emulated-version`.

@@ -101,7 +101,10 @@ extension ClaimManager: PluginHandler {
   }
 
   private func watchHealth(of instance: Instance) async {
-    let client: RPCClient = RPCClient(socket: instance.driver.client.socket, service: "v1alpha1.DRAResourceHealth")
+    // Both versions have the same messages.
+    let service: String =
+      instance.driver.plugin.versions.first { $0 == "v1.DRAResourceHealth" } ?? "v1alpha1.DRAResourceHealth"
+    let client: RPCClient = RPCClient(socket: instance.driver.client.socket, service: service)
     let identity: ObjectIdentifier = ObjectIdentifier(instance)
     repeat {
       do {

@@ -62,6 +62,7 @@ extension Agent {
         node.notReadyMessage = notReadyMessage
         // The client learns it with its first request.
         node.version = client.servedVersion.current
+        versions.continuation.yield(node.version)
         let isReady = node.notReadyMessage == nil && node.machineProblem == nil
         if lastReport == nil {
           events.record(known, .normal, reason: "Starting", message: "Starting kubelet.")

@@ -58,6 +58,7 @@ extension Agent {
       await self?.prepare(worker)
       await worker.run()
       self?.workers.withLock { _ = $0.removeValue(forKey: uid) }
+      self?.environment.podsService?.podChanged(uid)
       // If it is the agent that ends, a static pod's mirror stays.
       if !Task.isCancelled { ended() }
     }

@@ -143,6 +143,8 @@ public final class Agent: Sendable {
   /// Why this machine can start no pod; nil while it can.
   let machineProblem: Mutex<String?> = Mutex(nil)
   let workers = Mutex<[String: Running]>([:])
+  /// The cluster's version at each look at the Node. It has one reader.
+  let versions = AsyncStream<KubernetesVersion>.makeStream(bufferingPolicy: .bufferingNewest(1))
   /// The UIDs of the pods that admission preempts, each once.
   private let victims: AsyncStream<String>
 
@@ -206,11 +208,12 @@ public final class Agent: Sendable {
       runtime: runtime, api: api, paths: paths, addresses: settings.addresses,
       podCIDRs: runtime.network?.settings.blocks ?? runtime.settings.serviceBlocks,
       pluginNetwork: settings.usesCNI ? PluginNetworkState() : nil, nodeName: settings.nodeName,
-      mounts: volumeManager, resolver: settings.resolver,
+      mounts: volumeManager, certificates: PodIdentity.Node(name: settings.nodeName, client: client, logger: logger),
+      podsService: PodsService(), resolver: settings.resolver,
       names: ResolverConfiguration.Cluster(
         given: settings.clusterDNS, builtIn: nameServer, domain: settings.clusterDomain),
       admission: PodAdmission(
-        sysctls: settings.sysctls,
+        sysctls: settings.sysctls.following { client.servedVersion.current },
         node: {
           await devices.hidingResources(of: try await client.get(.nodes, name: settings.nodeName, resourceVersion: $0))
         },
@@ -304,6 +307,7 @@ public final class Agent: Sendable {
       group.addTask { await DoctorSocket(agent: self).run() }
       group.addTask { await self.followPlugins() }
       group.addTask { await self.devices.run() }
+      group.addTask { await self.servePods() }
       group.addTask { await self.followDRADrivers() }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
       if runtime.network != nil {

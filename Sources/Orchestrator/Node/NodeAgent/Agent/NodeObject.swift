@@ -25,6 +25,7 @@ public struct MachineFacts: Sendable, Equatable {
   /// The firmware's ID of the machine; nil where it has none.
   var systemUUID: String?
   var swapBytes: Int64 = 0
+  var isInUserNamespace: Bool = false
 
   public init(
     processors: Int, memoryBytes: Int64, availableMemoryBytes: Int64, storageBytes: Int64,
@@ -67,7 +68,14 @@ public struct MachineFacts: Sendable, Equatable {
     let memory: String = String(decoding: (try? Disk.read("/proc/meminfo", limit: 64 << 10)) ?? [], as: UTF8.self)
     let swap: Substring? = memory.split(separator: "\n").first { $0.hasPrefix("SwapTotal:") }
     facts.swapBytes = (swap.flatMap { Int64(String($0.filter(\.isNumber))) } ?? 0) * 1_024
+    facts.isInUserNamespace = isUserNamespace(map: try? Disk.read("/proc/self/uid_map", limit: 64 << 10))
     return facts
+  }
+
+  /// Only the first user namespace maps all IDs to themselves. A kernel without user namespaces has no map.
+  static func isUserNamespace(map: [UInt8]?) -> Bool {
+    guard let map else { return false }
+    return String(decoding: map, as: UTF8.self).split(whereSeparator: \.isWhitespace) != ["0", "0", "4294967295"]
   }
 }
 
@@ -175,6 +183,9 @@ struct NodeObject: Sendable {
     } else if previous["nodeInfo"].has("swap") {
       status["nodeInfo"].set("swap", to: .null)
     }
+    if version.has(.kubeletInUserNamespace) {
+      status["nodeInfo"]["runningInUserNamespace"] = Value(facts.isInUserNamespace)
+    }
     if version.has(.nodeDeclaredFeatures) {
       status["declaredFeatures"] = Value(Self.declaredFeatures.filter { version.has($0.value) }.keys.sorted())
     }
@@ -214,10 +225,12 @@ struct NodeObject: Sendable {
   }
 
   private func resources(_ facts: MachineFacts, share: (ResourceReservation.Resource, Int64) -> Int64) -> Value {
-    [
+    let storage: Int64 = share(.storage, facts.storageBytes)
+    return [
       "cpu": Value(Quantity(milli: share(.cpu, Int64(facts.processors) * 1_000)).description),
       "memory": Value("\(share(.memory, facts.memoryBytes) / 1024)Ki"),
-      "ephemeral-storage": Value("\(share(.storage, facts.storageBytes) / 1024)Ki"),
+      "ephemeral-storage": Value(
+        version.has(.decimalStorageCapacity) ? Quantity(storage, format: .decimal).description : "\(storage / 1024)Ki"),
       "pods": Value("\(registration.maxPods)"),
       "hugepages-2Mi": "0",
     ]

@@ -9,6 +9,7 @@ public struct SysctlAllowlist: Sendable {
   /// Buffers count as memory of the pod: safe for the node, though no pod security standard has them.
   private var names = SysctlName.safe.union(["net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem"])
   private var prefixes: [String] = []
+  private var version: @Sendable () -> KubernetesVersion = { .oldest }
 
   /// Only the safe ones.
   public init() {}
@@ -33,12 +34,20 @@ public struct SysctlAllowlist: Sendable {
     }
   }
 
+  /// The same list with the safe parameters that the cluster's version adds.
+  func following(_ version: @escaping @Sendable () -> KubernetesVersion) -> SysctlAllowlist {
+    var list: SysctlAllowlist = self
+    list.version = version
+    return list
+  }
+
   /// What is wrong with the parameters that a pod wants to set; nil if nothing is.
   func objection(to spec: Value) -> String? {
     for sysctl in spec["securityContext"]["sysctls"].elements {
       let name = SysctlName(sysctl["name"].string ?? "")
       let text = name.description
-      guard names.contains(text) || prefixes.contains(where: { text.hasPrefix($0) }) else {
+      let isSafe: Bool = SysctlName.tcpTuning.contains(text) && version().has(.tcpTuningSafeSysctls)
+      guard isSafe || names.contains(text) || prefixes.contains(where: { text.hasPrefix($0) }) else {
         return "\"\(text)\" not allowlisted"
       }
       if !name.isOwn(in: spec) {

@@ -1,5 +1,6 @@
 import ClusterDNS
 import Containers
+import Devices
 import HTTPServer
 import KubeAPI
 import KubeClient
@@ -20,8 +21,10 @@ struct MetricsEndpoints: Sendable {
   func summary(isShort: Bool) async -> HTTPResponse {
     let snapshot = await sampler.last
     let files = isShort ? nil : Disk.capacity(of: directory).map { (total: $0.total, available: $0.available) }
+    // No cgroup's working set counts the pools of huge pages, so they would seem available.
+    let pools: Int64 = ServedVersion.ofProcess.has(.hugepageAwareEviction) ? HugePages.read().bytes : 0
     var document = StatsSummary.document(
-      snapshot, nodeName: nodeName, memoryBytes: Machine.memoryBytes, files: files,
+      snapshot, nodeName: nodeName, memoryBytes: Machine.memoryBytes - pools, files: files,
       bootedAt: Machine.bootTime(now: .wallClock()), manifest: detail.manifest)
     if !isShort { document = await detail.added(to: document, snapshot) }
     return HTTPResponse(
@@ -31,6 +34,7 @@ struct MetricsEndpoints: Sendable {
   /// What the agent does, under the names of Kubernetes' one.
   func component(_ sandboxes: [SandboxStatus]) async -> HTTPResponse {
     var page = ComponentMetrics.shared.page
+    PodIdentity.writeStates(of: workers().map { $0.volumes.identity }, to: &page)
     page.family("kubelet_node_name", "gauge", "The node's name.")
     page.sample("kubelet_node_name", PrometheusText.labels([("node", nodeName)]), "1")
     page.family("kubelet_running_pods", "gauge", "Pods with a running sandbox.")

@@ -30,7 +30,7 @@ enum LocalStorage {
   }
 
   /// Why a pod that has written so much has to go, in Kubernetes' words; nil if it may stay.
-  static func objection(to pod: PodManifest, _ usage: Usage) -> String? {
+  static func objection(to pod: PodManifest, _ usage: Usage, limitsSidecars: Bool = false) -> String? {
     for volume in pod.object["spec"]["volumes"].elements {
       guard let name = volume["name"].string, let limit = limit(ofVolume: volume),
         let used = usage.volumes[name], used > limit.value
@@ -41,7 +41,8 @@ enum LocalStorage {
     if let limit = PodView(pod.object).limits.find(resource), total > limit.value {
       return "Pod ephemeral local storage usage exceeds the total limit of containers \(limit). "
     }
-    for container in pod.object["spec"]["containers"].elements {
+    let sidecars: [Value] = pod.object["spec"]["initContainers"].elements.filter { $0["restartPolicy"] == "Always" }
+    for container in pod.object["spec"]["containers"].elements + (limitsSidecars ? sidecars : []) {
       guard let name = container["name"].string,
         let limit = container["resources"]["limits"][resource].quantity, !limit.isZero,
         let used = usage.containers[name], used > limit.value

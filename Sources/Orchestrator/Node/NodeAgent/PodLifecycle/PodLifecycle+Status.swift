@@ -180,8 +180,13 @@ extension PodLifecycle {
       )
     let podNotReady = notReady ?? gates
 
+    let hasSandbox: Bool = plan.sandbox != nil && !isFinal
     var own = [
-      condition("PodReadyToStartContainers", plan.sandbox != nil && !isFinal),
+      hasSandbox || !node.version.has(.sandboxConditionMessage)
+        ? condition("PodReadyToStartContainers", hasSandbox)
+        : condition(
+          "PodReadyToStartContainers", false, reason: "PodSandboxNotReady",
+          message: plan.sandboxes.isEmpty ? "no pod sandbox exists" : "pod sandbox is not ready"),
       isInitialized
         ? condition("Initialized", true, reason: phase == "Succeeded" ? "PodCompleted" : nil)
         : condition(

@@ -62,26 +62,29 @@ extension PodWorker {
     }
   }
 
+  /// Reports once what the pod asks for and doesn't get.
+  private func announceLimits() {
+    guard !exchange(&hasAnnouncedLimits, with: true) else { return }
+    let missing: [String] =
+      Confinement.unsupported(pod, usesCNI: environment.pluginNetwork != nil) + volumes.identity.omissions(pod)
+      + HostPort.omissions(pod, podCIDRs: environment.podCIDRs)
+    if !missing.isEmpty {
+      announce("NotSupported", "this node does not support: " + missing.joined(separator: ", "), isWarning: true)
+    }
+  }
+
   func prepareVolumes() async {
     await postponeVolumeRefresh()
-    if !hasAnnouncedLimits {
-      hasAnnouncedLimits = true
-      let ports = HostPort.omissions(pod, podCIDRs: environment.podCIDRs)
-      let unsupported = Confinement.unsupported(pod, usesCNI: environment.pluginNetwork != nil)
-      let missing = unsupported + PodVolumes.omissions(pod) + ports
-      if !missing.isEmpty {
-        announce(
-          "NotSupported", "this node does not support: " + missing.joined(separator: ", "),
-          isWarning: true)
-      }
-    }
     let start = MonotonicTime.now
     var isPending = false
     defer { if !isPending { AgentMetrics.observeVolumes(.now - start, hasFailed: !lifecycle.hasVolumes) } }
     do {
-      environment.api.follow(PodVolumes.references(pod), for: pod) { [weak self] in
-        Task { await self?.volumesChanged() }
-      }
+      try await volumes.identity.checkVersion(for: pod)
+      announceLimits()
+      let changed: @Sendable () -> Void = { [weak self] in Task { await self?.volumesChanged() } }
+      environment.api.follow(PodVolumes.references(pod), for: pod, changed: changed)
+      volumes.identity.follow(
+        pod, api: environment.api, read: { volumes.shownText(at: $1, inSecretVolume: $0, of: pod) }, changed: changed)
       let used = pod.usedVolumes
       try await volumes.prepare(lifecycle.allocated(pod), mounted: mountsChanged)
       guard pod.usedVolumes == used else { throw PodVolumes.MountPending() }

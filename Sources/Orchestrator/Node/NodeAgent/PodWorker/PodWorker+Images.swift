@@ -7,8 +7,8 @@ import Linux
 
 /// Finds and pulls the pod's images.
 extension PodWorker {
-  /// The secrets that the pod names for registries. Those that can't be read are reported, and left out.
-  private func pullSecrets() async throws -> [Value] {
+  /// The secrets that the pod names for registries, and the names of those that can't be read.
+  private func pullSecrets() async throws -> (secrets: [Value], missing: [String]) {
     var (secrets, missing): ([Value], [String]) = ([], [])
     for reference in pod.object["spec"]["imagePullSecrets"].elements {
       let name = reference["name"].string ?? ""
@@ -22,6 +22,11 @@ extension PodWorker {
       }
     }
     try Task.checkCancellation()
+    if !environment.version().has(.pullSecretWarningAfterFailure) { warn(ofMissingPullSecrets: missing) }
+    return (secrets, missing)
+  }
+
+  private func warn(ofMissingPullSecrets missing: [String]) {
     if !missing.isEmpty {
       let names: String = missing.joined(separator: ", ")
       announce(
@@ -29,7 +34,6 @@ extension PodWorker {
         "Unable to retrieve some image pull secrets (\(names)); attempting to pull the image may not succeed.",
         isWarning: true)
     }
-    return secrets
   }
 
   /// Ends the back-off of pulls whose image has reached the node in another way. Returns when to look again.
@@ -56,7 +60,7 @@ extension PodWorker {
 
   /// Gets an image from its registry.
   private func pull(_ reference: String) async throws -> Image {
-    let secrets = try await pullSecrets()
+    let (secrets, missing) = try await pullSecrets()
     let runtime: any ContainerRuntime = environment.runtime
     do {
       guard let records = environment.pullRecords else {
@@ -72,8 +76,11 @@ extension PodWorker {
       let image: Image = try await runtime.pullImage(reference, secrets: secrets)
       try await Disk.onThread { try records.notePull(of: image, with: keys) }
       return image
-    } catch let error as ImageError where error.isLackOfSpace {
-      await environment.makeRoomForImage()
+    } catch {
+      if environment.version().has(.pullSecretWarningAfterFailure), !Task.isCancelled {
+        warn(ofMissingPullSecrets: missing)
+      }
+      if (error as? ImageError)?.isLackOfSpace == true { await environment.makeRoomForImage() }
       throw error
     }
   }
@@ -82,7 +89,7 @@ extension PodWorker {
   private func mayUse(_ image: Image, as reference: String) async throws -> Bool {
     guard let records = environment.pullRecords else { return true }
     if try await Disk.onThread({ records.allows(.init(for: reference, secrets: []), toUse: image) }) { return true }
-    let keys: PullRecords.Keys = PullRecords.Keys(for: reference, secrets: try await pullSecrets())
+    let keys: PullRecords.Keys = PullRecords.Keys(for: reference, secrets: try await pullSecrets().secrets)
     return try await Disk.onThread { records.allows(keys, toUse: image) }
   }
 

@@ -13,6 +13,7 @@ extension PodWorker {
   func report(_ decision: PodLifecycle.Decision, isLast: Bool) async -> Bool {
     guard let status: Value = decision.status, !isGone else { return true }
     decidedStatus = status
+    environment.podsService?.podChanged(pod.uid)
     guard background[.publication] == nil else { return false }
     guard differs(status) else { return true }
     if isLast { return await publish(status, of: pod) }
@@ -26,7 +27,13 @@ extension PodWorker {
 
   /// The pod with its latest status, if a file on the node describes it.
   var staticPod: Value? {
-    guard environment.api is MirrorPods, !isGone else { return nil }
+    guard environment.api is MirrorPods else { return nil }
+    return localPod
+  }
+
+  /// The pod with its latest status, whether or not the API has that; nil once the pod is gone.
+  var localPod: Value? {
+    guard !isGone else { return nil }
     var object: Value = pod.object
     for member in decidedStatus.members { object["status"][member.key] = member.value.withoutNulls }
     return object

@@ -28,7 +28,9 @@ extension PodWorker {
       }
       return LocalStorage.Usage(volumes: volumes.mapValues(bytes), containers: used)
     }
-    if let usage, canBeEvicted, let objection = LocalStorage.objection(to: pod, usage) {
+    if let usage, canBeEvicted,
+      let objection = LocalStorage.objection(to: pod, usage, limitsSidecars: limitsSidecarStorage)
+    {
       evict(objection, graceSeconds: PodLifecycle.Limits.evictionGraceSeconds, isDisruption: false)
     }
   }

@@ -29,6 +29,9 @@ actor PodWorker {
     let nodeName: String
     /// Nil for a node without `csi` and `nfs` volumes.
     var mounts: VolumeManager?
+    /// Nil for a node without pod certificates and trust bundles.
+    var certificates: PodIdentity.Node?
+    var podsService: PodsService?
     /// The node's own name servers.
     let resolver: NodeResolver
     /// Where pods ask for the cluster's names; nil where nobody answers on this node.
@@ -99,6 +102,8 @@ actor PodWorker {
   /// A hook stays here after its end, so that it runs once for a container.
   var preStopHooks: [ContainerID: Task<Void, Never>] = [:]
   var hasRemovedScratchSpace: Bool = false
+  /// Decided once, so that a raise of the version evicts no pod.
+  let limitsSidecarStorage: Bool
   /// When to look next at what the pod has written.
   var storageCheck: Timestamp?
   /// Set when the content of a volume may have changed.
@@ -128,11 +133,13 @@ actor PodWorker {
     self.mustPublish = mustPublish
     self.environment = environment
     self.isGone = isGone
+    limitsSidecarStorage = environment.version().has(.sidecarStorageLimits)
     pod = PodManifest(object)
     lifecycle = PodLifecycle(node: .init(addresses: environment.addresses))
     lifecycle.node.longestRestartDelay = environment.longestRestartDelay
     volumes = PodVolumes(
-      paths: environment.paths, api: environment.api, reservation: environment.reservation, mounts: environment.mounts
+      paths: environment.paths, api: environment.api, reservation: environment.reservation, mounts: environment.mounts,
+      certificates: environment.certificates
     ) { [runtime = environment.runtime] uid, path in
       runtime.pods(uid: uid).last(where: \.isReady).flatMap { runtime.path(path, in: $0.id) }
     }
@@ -218,6 +225,7 @@ actor PodWorker {
     await endBackgroundWork()
     await probes?.stop()
     environment.api.follow([], for: pod) {}
+    volumes.identity.stop(pod)
   }
 
   /// A log file tells that a container was started, also where a damaged record no longer does.
@@ -239,7 +247,10 @@ actor PodWorker {
     var firstSight = environment.runtime.pods(uid: pod.uid).isEmpty ? MonotonicTime.now : nil
     while await iterator.next() != nil, !Task.isCancelled {
       let began = MonotonicTime.now
-      defer { AgentMetrics.observePodSync(.now - began) }
+      defer {
+        AgentMetrics.observePodSync(.now - began)
+        environment.podsService?.podChanged(pod.uid)
+      }
       lifecycle.node.version = environment.version()
       if hasMountNews, background[.volumes] == nil { (hasMountNews, lifecycle.volumeFailure) = (false, nil) }
       var hasActed = await settleAdmission()
@@ -337,6 +348,7 @@ actor PodWorker {
 
   /// Brings volumes up to date that may show something old. Returns when to do so again.
   private func refreshVolumes() async -> Timestamp? {
+    if pod.isDeleted || PodView(pod.object).isFinished { volumes.identity.stop(pod) }
     guard lifecycle.hasVolumes, !pod.isDeleted, !isShuttingDown else { return nil }
     if ["Succeeded", "Failed"].contains(pod.recordedPhase) {
       // Nobody reads them any more; the pod may stay for weeks.

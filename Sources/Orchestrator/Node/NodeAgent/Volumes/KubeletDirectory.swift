@@ -78,7 +78,8 @@ public struct KubeletDirectory: Sendable {
       (try? Disk.list(standard + "/pods")) == []
     else { return }
     unlink(standard + ownerLink)
-    for folder in (folders + ["device-plugins", "pod-resources"]).map({ "\(standard)/\($0)" }) {
+    unlink(standard + "/pods-api/pods-api.sock")
+    for folder in (folders + ["device-plugins", "pod-resources", "pods-api"]).map({ "\(standard)/\($0)" }) {
       // An agent that was killed leaves its socket.
       unlink(folder + "/kubelet.sock")
       rmdir(folder)

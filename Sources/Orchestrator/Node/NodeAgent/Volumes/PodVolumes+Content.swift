@@ -3,7 +3,7 @@ import Glibc
 import KubeAPI
 import Primitives
 
-/// Content that comes from the API: config maps, secrets, the pod's own fields, tokens.
+/// Content that comes from the API: config maps, secrets, the pod's own fields, tokens, certificates.
 extension PodVolumes {
   struct Files {
     struct File {
@@ -34,9 +34,14 @@ extension PodVolumes {
   }
 
   func collect(
-    _ pod: PodManifest, _ kind: String, _ source: Value, _ defaultMode: mode_t,
+    _ pod: PodManifest, _ kind: String, _ source: Value, at place: (volume: String, index: Int), _ defaultMode: mode_t,
     _ files: inout Files
   ) async throws {
+    // Where it is known who the containers run as, nobody else may read the file.
+    func addPrivate(_ path: String, _ text: String) throws {
+      let owner: UInt32? = Self.commonUser(pod)
+      try files.add(path, Array(text.utf8), owner != nil || fsGroup(pod) != nil ? 0o600 : defaultMode, owner: owner)
+    }
     switch kind {
     case "configMap", "secret":
       let isSecret = kind == "secret"
@@ -91,15 +96,17 @@ extension PodVolumes {
         files.isIncomplete = true
         return
       }
-      // Where it is known who the containers run as, nobody else may read it.
-      let owner = Self.commonUser(pod)
-      let isOwn = owner != nil || fsGroup(pod) != nil
-      try files.add(
-        source["path"].string ?? "token", Array(token.utf8), isOwn ? 0o600 : defaultMode,
-        owner: owner)
-    case "clusterTrustBundle":
-      // Reported by `omissions`.
-      return
+      try addPrivate(source["path"].string ?? "token", token)
+    // An event reports it.
+    case "clusterTrustBundle" where identity.isUnserved: return
+    case "clusterTrustBundle": try addPrivate(source["path"].string ?? "", identity.trustAnchors(for: source))
+    case "podCertificate" where !identity.isUnserved:
+      let (credential, refusal) = try identity.credential(ofVolume: place.volume, index: place.index)
+      for file in credential.files(for: source) { try addPrivate(file.path, file.content) }
+      // The volume's other sources, such as a token, must still be updated.
+      if let refusal {
+        warn(pod, "FailedMount", "MountVolume.SetUp failed for volume \"\(place.volume)\" : \(refusal)")
+      }
     default: throw PreparationError("projected source \(kind) is not supported")
     }
   }

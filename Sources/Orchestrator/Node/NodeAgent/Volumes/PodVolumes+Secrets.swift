@@ -1,6 +1,7 @@
 import Containers
 import KubeAPI
 import Linux
+import Primitives
 import Synchronization
 
 /// Volumes that may hold Secrets or tokens, which never reach the disk.
@@ -33,6 +34,14 @@ extension PodVolumes {
 
   func fillSecretVolumes(_ pod: PodManifest) throws {
     for (name, files) in secrets.files.withLock({ $0 }) { try fill(name, with: files, pod) }
+  }
+
+  /// A file that a running sandbox shows in one of these volumes.
+  func shownText(at path: String, inSecretVolume name: String, of pod: PodManifest) -> String? {
+    guard !path.mayClimbPath, let volume: String = pathInSandbox(pod.uid, paths.volume(pod.uid, name)),
+      let bytes: [UInt8] = try? Disk.read("\(volume)/..data/\(path)", limit: Limits.contentBytes)
+    else { return nil }
+    return String(decoding: bytes, as: UTF8.self)
   }
 
   private func fill(_ name: String, with files: Files, _ pod: PodManifest) throws {

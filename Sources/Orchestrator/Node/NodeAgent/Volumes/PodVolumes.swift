@@ -28,18 +28,20 @@ struct PodVolumes: Sendable {
   let localEntries: LocalEntries = LocalEntries()
   let resizable: ResizableVolumes = ResizableVolumes()
   let groups: AnnotatedGroups = AnnotatedGroups()
+  let identity: PodIdentity
   /// How the agent reaches a directory in the running sandbox of a pod; nil while there is none.
   let pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String?
 
   init(
     paths: PodPaths, api: any PodAPI, reservation: ResourceReservation = ResourceReservation(),
-    mounts: VolumeManager? = nil,
+    mounts: VolumeManager? = nil, certificates: PodIdentity.Node? = nil,
     pathInSandbox: @escaping @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
   ) {
     self.paths = paths
     self.api = api
     self.reservation = reservation
     self.mounts = mounts
+    identity = PodIdentity(node: certificates)
     self.pathInSandbox = pathInSandbox
   }
 
@@ -70,18 +72,6 @@ struct PodVolumes: Sendable {
       let sizes = [volume["emptyDir"]["sizeLimit"].quantity?.value, memory, allocatable].compactMap { $0 }
       return .init(path: paths.volume(pod.uid, name), sizeBytes: sizes.filter { $0 > 0 }.min())
     }
-  }
-
-  /// What the pod asks for and does not get, in words.
-  static func omissions(_ pod: PodManifest) -> [String] {
-    var found: [String] = []
-    for volume in pod.usedVolumes {
-      for source in volume["projected"]["sources"].elements where source.has("clusterTrustBundle") {
-        let kind = source.members.first?.key ?? ""
-        found.append("volume \"\(volume["name"].string ?? "")\": source \(kind)")
-      }
-    }
-    return found
   }
 
   private static let kindsWithContent: Set<String> = [
@@ -188,9 +178,9 @@ struct PodVolumes: Sendable {
         kind == "projected"
         ? source["sources"].elements
         : [.object([kind == "secret" ? "secret" : kind: source])]
-      for source in sources {
+      for (index, source) in sources.enumerated() {
         for member in source.members {
-          try await collect(pod, member.key, member.value, mode, &files)
+          try await collect(pod, member.key, member.value, at: (name, index), mode, &files)
         }
       }
       if Self.secretKinds.contains(kind) {
@@ -294,7 +284,7 @@ struct PodVolumes: Sendable {
     await followSize(of: volume, as: name, pod)
   }
 
-  private func warn(_ pod: PodManifest, _ reason: String, _ message: String) {
+  func warn(_ pod: PodManifest, _ reason: String, _ message: String) {
     api.announce(.init(isWarning: true, reason: reason, message: message, container: ""), about: pod)
   }
 
