@@ -1,8 +1,10 @@
+import Compression
 import HTTPServer
 import HostEnvironment
 import KubeAPI
 import KubeSchema
 import Primitives
+import Synchronization
 
 /// How a watch's events are written and sent.
 ///
@@ -22,8 +24,11 @@ struct WatchEvents: Sendable {
   private let protobuf: ProtobufForm?
   /// Nil where the client didn't ask for a WebSocket.
   private let handshake: WebSocketHandshake?
+  private let isCompressed: Bool
 
-  init(_ call: ResourceCall, now: @escaping @Sendable () -> Timestamp) throws(StatusError) {
+  /// - Parameter mayCompress: whether a client that accepts gzip gets it. A WebSocket never does.
+  init(_ call: ResourceCall, mayCompress: Bool = false, now: @escaping @Sendable () -> Timestamp) throws(StatusError) {
+    isCompressed = mayCompress && AnswerEncoding.takesGzip(call.request.fields)
     resource = call.resource
     answers = try Answers(call.request, now: now)
     protobuf = answers.protobufForm(of: call.resource)
@@ -86,12 +91,31 @@ struct WatchEvents: Sendable {
 
   // MARK: The response
 
+  private static func compressing(
+    _ produce: @escaping @Sendable (ResponseWriter) async throws -> Void
+  ) -> @Sendable (ResponseWriter) async throws -> Void {
+    { writer in
+      let gzip: Mutex<FlushedGzip> = Mutex(FlushedGzip())
+      try await produce(
+        ResponseWriter { piece in
+          guard let bytes: [UInt8] = gzip.withLock({ $0.add(piece) }) else {
+            throw StatusError.internalError("the watch can't be compressed")
+          }
+          try await writer.write(bytes)
+        })
+      try await writer.write(gzip.withLock { $0.finish() })
+    }
+  }
+
   func response(
     lasting duration: Duration, _ produce: @escaping @Sendable (ResponseWriter) async throws -> Void
   ) -> HTTPResponse {
     guard let handshake else {
       let type = protobuf == nil ? "application/json" : ProtobufObject.mediaType + ";stream=watch"
-      return HTTPResponse(status: 200, fields: ["Content-Type": type], body: .stream(produce))
+      var response = HTTPResponse(
+        status: 200, fields: ["Content-Type": type], body: .stream(isCompressed ? Self.compressing(produce) : produce))
+      if isCompressed { AnswerEncoding.markAsGzip(&response.fields) }
+      return response
     }
     // No subprotocol changes the events. A browser that names any must be given one of them.
     return handshake.response(

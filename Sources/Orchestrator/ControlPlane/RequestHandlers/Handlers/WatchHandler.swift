@@ -21,7 +21,10 @@ struct WatchHandler: Sendable {
   /// sent first as ADDED events (kubectl relies on that for `get pod NAME -w`).
   func watch(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let options = try ListOptions(call.request.target, resource: call.resource, isWatch: true)
-    let events = try WatchEvents(call, now: environment.now)
+    let mayCompress: Bool =
+      options.sendsInitialEvents == true && options.allowsBookmarks
+      && reader.scheme().version.has(.watchListCompression)
+    let events = try WatchEvents(call, mayCompress: mayCompress, now: environment.now)
     if options.continuation != nil {
       throw .badRequest("continue is forbidden for watch")
     }
