@@ -97,6 +97,8 @@ import Testing
     "Height", "kubeconfig",
     // A field of APIService, and the type by which a Deployment's condition is looked up.
     "versionPriority", "Progressing",
+    // A field of CustomResourceDefinition.
+    "storedVersions",
     // Annotations of the event `Evicted`.
     "offending_containers", "offending_containers_usage", "offending_pod", "offending_pod_usage",
   ]

@@ -120,6 +120,7 @@ package final class ClusterSimulation {
       ZoneChecker(cluster).check, { ServiceRanges.check($0, state, story) },
       { if !$0.isHeartbeat { self.lastChange = $0 } },
     ]
+    cluster.observers.append { Migrations.check($0, state, story) }
     cluster.storage.onRelease = data.checkWriters
     cluster.observers.append { TrustObjects.check($0, story) }
     let readiness: ReadinessChecker = ReadinessChecker(cluster: cluster)

@@ -13,7 +13,7 @@ public struct RegisteredVersion: Sendable, Equatable {
     "rbac.authorization.k8s.io": 17_000, "storage.k8s.io": 16_800, "apiextensions.k8s.io": 16_700,
     "admissionregistration.k8s.io": 16_700, "scheduling.k8s.io": 16_600, "coordination.k8s.io": 16_500,
     "node.k8s.io": 16_300, "discovery.k8s.io": 16_200, "resource.k8s.io": 16_200,
-    "flowcontrol.apiserver.k8s.io": 16_100, "metrics.k8s.io": 100,
+    "flowcontrol.apiserver.k8s.io": 16_100, "storagemigration.k8s.io": 15_800, "metrics.k8s.io": 100,
   ]
 
   public let groupVersion: GroupVersion

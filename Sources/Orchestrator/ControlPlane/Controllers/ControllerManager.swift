@@ -116,6 +116,9 @@ public struct ControllerManager: Sendable {
     let ranges: Informer = garbage.informer(.serviceCIDRs)
     controllers.append(("service-cidrs-controller", ServiceCIDRController(context, ranges: ranges).run))
     controllers += podCertificateControllers(context, garbage, accounts, requestLifetime)
+    let migrator: MigrationController =
+      MigrationController(context, migrations: garbage.informer(.storageVersionMigrations))
+    controllers.append((.manager, { await migrator.run(as: accounts) }))
     let devices: DeviceCaches = DeviceCaches(garbage)
     quotas.follow(claims: devices.claims, classes: garbage.informer(.deviceClasses), context)
     // Only kube-apiserver requires the accounts. Martlet's own server releases quota with each write.

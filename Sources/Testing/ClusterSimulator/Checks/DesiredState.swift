@@ -48,6 +48,7 @@ struct DesiredState {
         jobs.count { $0.condition(type) != nil } <= spec[limit + "JobsHistoryLimit"].int ?? 0
       }
       return !isTidy ? "keeps too many Jobs" : status.has("active") ? "lists a Job that has ended" : nil
+    case "StorageVersionMigration", "CustomResourceDefinition": return Migrations.difference(of: object, kind)
     case "PodDisruptionBudget":
       let spare: Int = max(0, state.servingPods(of: object) - (spec["minAvailable"].int ?? 0))
       return status["disruptionsAllowed"].int == spare ? nil : "does not allow \(spare) disruptions"

@@ -8,6 +8,7 @@ struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
     case trustBundles, certificateRequest
+    case migration
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
     case harmfulDaemon, statefulSetMistake, preemption, pinnedPods, serviceRange
 
@@ -77,6 +78,7 @@ struct User {
       try await manage(.deployments, RestartRules.deployment)
     case .trustBundles: try await useTrustBundles()
     case .certificateRequest: try await requestPodCertificate()
+    case .migration: try await migrateGadgets()
     case .owners: try await buildFamily()
     case .oddOwners: try await nameOddOwner()
     case .journal: await writeJournal()

@@ -137,6 +137,7 @@ extension Feature {
     (podCertificateRequest, "core.v1", "VolumeProjection.podCertificate PodCertificateProjection.userAnnotations"),
     (kubeletInUserNamespace, "core.v1", "NodeSystemInfo.runningInUserNamespace"),
     (storageVersionMigrator, "storagemigration.v1", "StorageVersionMigration"),
+    (resourceMetricsV1, "metrics.v1", "NodeMetrics PodMetrics"),
     (hpaGeneration, "autoscaling.v2", "HorizontalPodAutoscalerCondition.observedGeneration"),
     (draDeviceTaintRules, "resource.v1", "DeviceTaintRule"),
     (volumeLimitScaling, "storage.v1", "CSIDriverSpec.preventPodSchedulingIfMissing"),

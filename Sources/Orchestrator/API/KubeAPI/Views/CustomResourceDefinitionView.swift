@@ -20,6 +20,7 @@ public struct CustomResourceDefinitionView: ObjectView {
   public var storageVersion: String {
     versions.first { $0["storage"] == true }?["name"].string ?? ""
   }
+  package var isServed: Bool { versions.contains { $0["served"] == true } }
   /// The version in which to request objects: the storage version if it is served, else the first served version.
   public var servedVersion: String {
     let served = versions.filter { $0["served"] == true }.compactMap { $0["name"].string }

@@ -165,6 +165,19 @@ public final class APIClient: Sendable {
     return found
   }
 
+  /// One page of all objects' metadata. If the token's revision has been compacted, the page is empty, and its token
+  /// continues at the newest revision.
+  package func metadataPage(_ type: ResourceType, limit: Int, after token: String = "") async throws -> Value {
+    let query: [(String, String)] = [("limit", "\(limit)")] + (token.isEmpty ? [] : [("continue", token)])
+    let target: String = try type.url(namespace: nil).target(query)
+    let response: IncomingResponse = try await send("GET", target, accept: .metadataList, isRepeatable: true)
+    guard [200, 410].contains(response.status) else { throw try await Self.error(of: response) }
+    let body: [UInt8] = try await response.body.collect(limit: responseBytes)
+    let page: Value = try body.withUnsafeBytes { try Value(json: $0, withoutManagers: .list, cache: nil) }
+    if response.status == 410, page["metadata"]["continue"].isEmpty { throw StatusError(status: page, code: 410) }
+    return page
+  }
+
   /// Asks Martlet for metadata as it is stored, without a conversion webhook. Other servers ignore the parameter.
   package static let unconvertedParameter: String = "martlet.io-unconverted"
 
@@ -294,6 +307,14 @@ public final class APIClient: Sendable {
     try await call(
       "PATCH", type.url(namespace: namespace, name: name, subresource: subresource).target(),
       body: patch.json, contentType: kind.rawValue, cache: cache(for: type))
+  }
+
+  /// Sends the migrator's empty patch, on which the server stores an object again if its stored form is outdated.
+  package func rewrite(_ type: ResourceType, _ key: ObjectKey) async throws {
+    let path: URLPath = type.url(namespace: key.namespace, name: key.name)
+    _ = try await call(
+      "PATCH", path.target([("fieldManager", MigrationView.manager)]), body: Array("{}".utf8),
+      contentType: PatchKind.merge.rawValue, accept: .metadata)
   }
 
   /// Server-side apply: makes the object, or gives it these fields, whoever else has set them.

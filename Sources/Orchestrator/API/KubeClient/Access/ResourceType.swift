@@ -103,6 +103,10 @@ public struct ResourceType: Sendable, Hashable {
   public static let podMetrics = ResourceType(
     GroupVersionKind(group: "metrics.k8s.io", version: "v1beta1", kind: "PodMetrics"), plural: "pods",
     isNamespaced: true)
+  public static let podMetricsV1: ResourceType = v1("metrics.k8s.io", "PodMetrics", "pods")
+  public static let storageVersionMigrations: ResourceType = ResourceType(
+    GroupVersionKind(group: "storagemigration.k8s.io", version: "v1", kind: "StorageVersionMigration"),
+    plural: "storageversionmigrations", isNamespaced: false)
 
   /// The path of the collection, in one namespace or (nil) in all.
   public func path(namespace: String? = nil) -> String { url(namespace: namespace).text }

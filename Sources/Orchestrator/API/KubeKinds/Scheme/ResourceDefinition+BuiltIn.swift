@@ -269,12 +269,13 @@ extension ResourceDefinition {
   public static let metricsGroup = "metrics.k8s.io"
 
   private static func metrics(
-    _ name: String, _ plural: String, isNamespaced: Bool
+    _ name: String, _ plural: String, isNamespaced: Bool, version: String = "v1beta1"
   ) -> ResourceDefinition {
     ResourceDefinition(
-      kind: GroupVersionKind(group: metricsGroup, version: "v1beta1", kind: name), plural: plural,
+      kind: GroupVersionKind(group: metricsGroup, version: version, kind: name), plural: plural,
       singular: "", isNamespaced: isNamespaced, storagePrefix: "\(metricsGroup)/\(plural)",
-      verbs: ["get", "list"], schema: schema("metrics.v1beta1.\(name)"), isStored: false)
+      verbs: ["get", "list"], schema: schema("metrics.\(version).\(name)"),
+      printer: version == "v1" ? .resourceMetrics : .standard, isStored: false)
   }
 
   private static let others: [ResourceDefinition] = [
@@ -323,6 +324,8 @@ extension ResourceDefinition {
       printer: .regardingEvent, strategy: CommonStrategy.regardingEvent),
     metrics("NodeMetrics", "nodes", isNamespaced: false),
     metrics("PodMetrics", "pods", isNamespaced: true),
+    metrics("NodeMetrics", "nodes", isNamespaced: false, version: "v1"),
+    metrics("PodMetrics", "pods", isNamespaced: true, version: "v1"),
     ResourceDefinition(
       kind: kind("policy", "PodDisruptionBudget"), plural: "poddisruptionbudgets",
       shortNames: ["pdb"], isNamespaced: true,
@@ -333,6 +336,7 @@ extension ResourceDefinition {
       kind: kind("scheduling.k8s.io", "PriorityClass"), plural: "priorityclasses",
       shortNames: ["pc"], isNamespaced: false, schema: schema("scheduling.v1.PriorityClass"),
       printer: .priorityClass, strategy: CommonStrategy.priorityClass),
+    storageVersionMigration,
   ]
 
   private static let regardingFields: [SelectableField] =

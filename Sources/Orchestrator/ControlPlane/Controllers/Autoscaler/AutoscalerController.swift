@@ -142,7 +142,13 @@ struct AutoscalerController: Sendable {
     _ selector: String, in namespace: String, _ context: ControllerContext
   ) async -> Result<[String: Value], AutoscalerFailure> {
     do {
-      let list = try await context.client.list(.podMetrics, namespace: namespace, labelSelector: selector)
+      // `v1beta1` comes first, so that a metrics-server that registers only that version is the one asked.
+      let list: Value
+      do {
+        list = try await context.client.list(.podMetrics, namespace: namespace, labelSelector: selector)
+      } catch let error as StatusError where error.code == 404 && context.client.servedVersion.has(.resourceMetricsV1) {
+        list = try await context.client.list(.podMetricsV1, namespace: namespace, labelSelector: selector)
+      }
       let items = list["items"].elements.map { (AnyObjectView($0).name, $0) }
       return .success(Dictionary(items) { first, _ in first })
     } catch {

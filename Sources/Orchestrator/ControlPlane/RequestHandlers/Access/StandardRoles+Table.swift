@@ -518,6 +518,14 @@ extension StandardRoles {
     system:node
       read,create certificates. podcertificaterequests
     """,
+    .storageVersionMigrator: """
+    system:controller:storage-version-migrator-controller
+      controller
+      list,patch * *
+      get apiextensions. customresourcedefinitions
+      patch apiextensions. customresourcedefinitions/status
+      update storagemigration. storageversionmigrations/status
+    """,
     .componentFlagz: """
     system:monitoring
       get url /flagz

@@ -35,6 +35,15 @@ package final class EncryptedStore: ObjectStore {
     return isStale
   }
 
+  /// Whether the value at a key is stale by the cluster's newest keys, or is in kube-apiserver's form.
+  func needsMigration(_ key: String) async throws(StoreError) -> Bool {
+    if keys.sharing != nil { try await keys.refresh() }
+    guard let record: StoreRecord = try await store.get(key).record else { return false }
+    // The write's swap fails for a record that has become unreadable, and the caller then gets the reason.
+    guard case .value(let value, let isStale) = configuration.read(record.value, at: record.key) else { return true }
+    return isStale || ForeignRecord.isOne(value)
+  }
+
   // MARK: ObjectStore
 
   package func read(_ query: StoreQuery) async throws(StoreError) -> StorePage {

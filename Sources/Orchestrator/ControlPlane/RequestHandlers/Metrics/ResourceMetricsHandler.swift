@@ -28,9 +28,13 @@ struct ResourceMetricsHandler: Sendable {
     let metrics = objects.compactMap { object -> Value? in
       let node = isOfNodes ? object.name : object.value["spec"]["nodeName"].string ?? ""
       guard let summary = found[node] else { return nil }
-      return isOfNodes
+      var usage: Value? =
+        isOfNodes
         ? ResourceMetricsObjects.nodeMetrics(object.value, summary, now: now)
         : ResourceMetricsObjects.podMetrics(object.value, summary, now: now)
+      // Both versions have the same fields.
+      usage?["apiVersion"] = Value(call.resource.apiVersion)
+      return usage
     }
     guard isOne else { return answers.list(metrics, of: call.resource, metadata: [:]) }
     guard let only = metrics.first else {

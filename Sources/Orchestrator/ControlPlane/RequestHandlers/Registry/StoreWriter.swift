@@ -49,9 +49,13 @@ final class StoreWriter: Sendable {
     epochs = CreationEpoch(store: store)
   }
 
-  /// Whether an object is stored with another key than the one that encrypts now.
-  func isStale(_ object: StoredObject) async throws(StatusError) -> Bool {
-    try await storing { () throws(StoreError) in try await store.isStale(object.key) }
+  /// Whether an object is stored with another key than the one that encrypts now. For a migration, a record that
+  /// kube-apiserver wrote is stale too.
+  func isStale(_ object: StoredObject, _ options: WriteOptions) async throws(StatusError) -> Bool {
+    try await storing { () throws(StoreError) in
+      if options.isMigration { return try await store.needsMigration(object.key) }
+      return try await store.isStale(object.key)
+    }
   }
 
   /// Writes an object if its key is at the expected revision.
@@ -63,9 +67,14 @@ final class StoreWriter: Sendable {
     _ options: WriteOptions, companions: [StoreSwap.Companion] = [], replacing replaced: StoredObject? = nil
   ) async throws(StatusError) -> Outcome {
     let form = try await converter.stored(object, of: resource, replacing: replaced).storedForm
+    let definition: [WriteFence] = WriteFence.storageVersion(of: resource, scheme)
     if resource.structure != nil, let original: StoredObject = replaced?.original, companions.isEmpty,
-      original.value.storedForm == form, try await !isStale(original)
+      original.value.storedForm == form, try await !isStale(original, options)
     {
+      // A server that doesn't know the new storage version yet must not report the object as migrated.
+      for fence in definition where options.isMigration {
+        _ = try await storing { () throws(StoreError) in try await fence.check(cache, mayBeOld: false) }
+      }
       return .done(original)
     }
     // managedFields nest deeper than the object, so a body just within the limit may exceed it now.
@@ -96,7 +105,7 @@ final class StoreWriter: Sendable {
     let expires = resource.storagePrefix == "events"
     let start: Revision? = expected == .zero ? cache.revision : nil
     let fences: [WriteFence] =
-      WriteFence.leadership + (expected == .zero ? WriteFence.namespace(of: form, resource) : [])
+      WriteFence.leadership + definition + (expected == .zero ? WriteFence.namespace(of: form, resource) : [])
     var lostAnswer: StoreError?
     var attempts = 0
     while true {

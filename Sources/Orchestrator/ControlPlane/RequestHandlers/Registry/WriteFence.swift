@@ -24,6 +24,13 @@ struct WriteFence: Sendable {
   private let isLease: Bool
   /// Returns an error if the other object forbids the write. The argument is nil if that object doesn't exist.
   private let refusal: @Sendable (Value?) -> StatusError?
+  /// Whether the cached object is known to allow the write. That saves parsing it.
+  private var cacheAllows: @Sendable () -> Bool = { false }
+
+  private init(prefix: String, name: String, isLease: Bool, refusal: @escaping @Sendable (Value?) -> StatusError?) {
+    (self.prefix, self.name, self.isLease) = (prefix, name, isLease)
+    self.refusal = refusal
+  }
 
   /// The request's sender still leads.
   static var leadership: [WriteFence] {
@@ -42,6 +49,23 @@ struct WriteFence: Sendable {
     let fence = WriteFence(prefix: "/registry/namespaces/", name: name, isLease: false) {
       Admission.refusal(toCreate: object, of: resource, in: $0, named: name)
     }
+    return [fence]
+  }
+
+  /// A custom resource is written in its definition's storage version, once the definition has had a migration.
+  /// Otherwise a server whose cache lags could store an object in a version that has left `storedVersions`.
+  static func storageVersion(of resource: ResourceDefinition, _ scheme: @escaping @Sendable () -> Scheme)
+    -> [WriteFence]
+  {
+    guard resource.storage.versions != nil else { return [] }
+    let version: String = resource.storage.kind.version
+    var fence = WriteFence(prefix: SchemeSource.definitions, name: "\(resource.groupResource)", isLease: false) {
+      guard let definition: CustomResourceDefinitionView = $0.map(CustomResourceDefinitionView.init),
+        definition.storageVersion != version, definition.condition(MigrationView.definitionCondition) != nil
+      else { return nil }
+      return .tooManyRequests("the storage version of \(definition.name) has just changed", retryAfterSeconds: 1)
+    }
+    fence.cacheAllows = { scheme().resource(resource.groupResource)?.storage.kind.version == version }
     return [fence]
   }
 
@@ -66,11 +90,11 @@ struct WriteFence: Sendable {
   }
 
   /// Returns the revision of the object that allows the write.
-  private func check(_ cache: WatchCache, mayBeOld: Bool) async throws(StoreError) -> Revision {
-    if mayBeOld, let cached = cache.get(key: prefix + name, prefix: prefix).map(cache.newest),
-      refusal(cache.readValues.value(of: cached)) == nil
-    {
-      return cached.revision
+  func check(_ cache: WatchCache, mayBeOld: Bool) async throws(StoreError) -> Revision {
+    if mayBeOld, let cached: StoredObject = cache.get(key: prefix + name, prefix: prefix) {
+      if cacheAllows() { return cached.revision }
+      let newest: StoredObject = cache.newest(cached)
+      if refusal(cache.readValues.value(of: newest)) == nil { return newest.revision }
     }
     let record: StoreRecord? = try await cache.store.get(prefix + name).record
     let object: Value? = record.flatMap { try? Value(json: $0.value) }

@@ -31,6 +31,9 @@ package struct WriteOptions: Sendable {
   /// Such as `PatchOptions`.
   private(set) var kind = ""
 
+  /// Whether the write comes from a StorageVersionMigration, which takes success for proof of the stored form.
+  var isMigration: Bool { fieldManager == MigrationView.manager }
+
   package init() {}
 
   /// The options of a client's write to an object.

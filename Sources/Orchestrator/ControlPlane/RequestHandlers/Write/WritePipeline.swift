@@ -312,7 +312,9 @@ package final class WritePipeline: Sendable {
     _ replaced: StoredObject, as object: Value, _ write: WriteRequest
   ) async throws(StatusError) -> Outcome {
     if write.resource.structure == nil {
-      guard !write.options.isDryRun, try await writer.isStale(replaced) else { return .written(.unchanged(replaced)) }
+      guard !write.options.isDryRun, try await writer.isStale(replaced, write.options) else {
+        return .written(.unchanged(replaced))
+      }
     }
     let outcome = try await writer.put(
       object, of: write.resource, key: replaced.key, expected: replaced.revision, write.options, replacing: replaced)
