@@ -216,7 +216,7 @@ public final class KubeAPIServer: Sendable {
       store: store,
       layout: { scheme().storage },
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
-      executor: EventLoopExecutor(storeLoop), now: environment.now, logger: logger)
+      executor: EventLoopExecutor(storeLoop), version: { scheme().version }, now: environment.now, logger: logger)
     source.follow(cache)
     version = VersionKeeper(emulated: configuration.emulatedVersion, store: backend, schemes: source, logger: logger)
     let roles = RoleAuthorizer(cache: cache, authorizesNodes: access.authorizesNodes)

@@ -62,7 +62,7 @@ public struct VersionEndpoint: Sendable {
       builds.servers[String(decoding: record.key.dropFirst(leases.count), as: UTF8.self)] =
         (try? Value(json: record.value)) ?? [:]
     }
-    let all: [String] = builds.obstacles(to: version)
+    let all: [String] = builds.obstacles(to: version) + reader.cache.malformedObstacles(to: version)
     return all.prefix(Self.mostObstacles)
       + (all.count > Self.mostObstacles ? ["\(all.count - Self.mostObstacles) more"] : [])
   }

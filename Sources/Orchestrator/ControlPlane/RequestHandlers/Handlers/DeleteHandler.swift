@@ -7,6 +7,7 @@ struct DeleteHandler: Sendable {
   let reader: ObjectReader
   let lister: ObjectLister
   let deleter: ObjectDeleter
+  let unsafeDeletion: UnsafeDeletion
   let plugins: Admission
   let environment: ServerEnvironment
 
@@ -14,6 +15,9 @@ struct DeleteHandler: Sendable {
     let (deletion, options) = try self.options(of: call)
     let answers = try Answers(call.request, now: environment.now)
     try plugins.admitDelete(name: call.info.name, of: call.resource, isAlone: true)
+    if try deletion.isUnsafe(in: reader.scheme().version) {
+      return answers.plain(try await unsafeDeletion.delete(call, isDryRun: options.isDryRun))
+    }
     guard
       let written = try await deleter.delete(
         key: call.key, name: call.info.name, of: call.resource, deletion, options)
@@ -38,6 +42,7 @@ struct DeleteHandler: Sendable {
   func deleteCollection(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {
     let (deletion, options) = try self.options(of: call)
     let answers = try Answers(call.request, now: environment.now)
+    _ = try deletion.isUnsafe(in: reader.scheme().version)
     let selection = try ListOptions(call.request.target, resource: call.resource, isWatch: false)
     let page = try await lister.page(call.resource, namespace: call.namespace, selection)
     var deleted: [StoredObject] = []

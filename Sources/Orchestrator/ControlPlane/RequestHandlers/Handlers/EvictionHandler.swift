@@ -30,6 +30,14 @@ struct EvictionHandler: Sendable {
     }
     eviction = try await dynamicAdmission.admit(eviction, call, options)
     if eviction["deleteOptions"]["dryRun"].strings.contains("All") { options.isDryRun = true }
+    if eviction["deleteOptions"][DeleteOptions.unsafeOption] == true,
+      call.resource.version.has(.allowUnsafeMalformedObjectDeletion)
+    {
+      let path: FieldPath = FieldPath("deleteOptions").child(DeleteOptions.unsafeOption)
+      throw .invalid(
+        GroupVersionKind(group: "policy", version: "v1", kind: "Eviction"), name: name,
+        [.invalid(path, true, "can not be set for pod eviction, try after removing the option")])
+    }
     guard let pod = try await reader.current(call) else { throw call.notFound }
     if let node = call.user.nodeName { try NodeRestriction.checkPod(name, on: pod.nodeName, to: "evict", by: node) }
     let given = eviction["deleteOptions"]

@@ -46,7 +46,8 @@ package struct ObjectLister: Sendable {
   ) async throws(StatusError) -> Page {
     func checkDecrypted() throws(StatusError) {
       try reader.cache.checkDecrypted(
-        prefix: resource.storageKeyPrefix(), namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))
+        prefix: resource.storageKeyPrefix(), namespace: namespace, name: options.fields.exactValue(of: "metadata.name"),
+        listed: resource.groupResource)
     }
     // Before and after: the cache may take in such an object, or lose it, while the page is read.
     try checkDecrypted()

@@ -26,6 +26,30 @@ extension StatusError {
     .internalError("the write may or may not have been applied: \(error.message)")
   }
 
+  /// The error of a list with unreadable records. Its causes name the first hundred keys, as in Kubernetes.
+  ///
+  /// - Parameter failures: the reason for each key; not empty.
+  static func storeReadError(
+    _ resource: GroupResource, _ failures: [String: String], isUndecryptable: (String) -> Bool
+  ) -> StatusError {
+    let limit: Int = 100
+    var causes: [Cause] = failures.sorted { $0.key < $1.key }.prefix(limit).map { key, why in
+      let problem: String = isUndecryptable(key) ? "data from the storage is not transformable" : "object not decodable"
+      let message: String =
+        "StorageError: corrupt object, Code: 7, Key: \(key), ResourceVersion: 0, AdditionalErrorMsg: "
+        + "\(problem) revision=0: \(why)"
+      return Cause(reason: "UnexpectedServerResponse", message: message, field: key)
+    }
+    let more: String = causes.count > 1 ? " (and \(causes.count - 1) more)" : ""
+    let message: String = "failed to read one or more \(resource) from the storage: \(causes[0].message)\(more)"
+    if causes.count == limit {
+      causes.append(Cause(reason: "FieldValueTooMany", message: "too many errors, the list is truncated"))
+    }
+    return StatusError(
+      code: 500, reason: "StoreReadError", message: message,
+      details: Details(name: "list", group: resource.group, kind: resource.resource, causes: causes))
+  }
+
   /// The 409 for a request that names a UID, where another object has the name now.
   static func uidPrecondition(
     _ uid: String, failedBy object: StoredObject, of resource: ResourceDefinition

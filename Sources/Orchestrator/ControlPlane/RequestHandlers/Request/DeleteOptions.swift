@@ -27,7 +27,12 @@ package struct DeleteOptions: Sendable {
   /// Set for an eviction that used no disruption budget. The deletion fails with ``turnedReady`` if the pod has become
   /// ready since.
   var sparesReadyPod: Bool = false
+  /// Whether the client asks for an `UnsafeDeletion`. Versions before 1.37 ignore that.
+  private(set) var ignoresReadErrors: Bool = false
+  /// The options in the request that an unsafe deletion can't honour.
+  private var optionsNeedingObject: [String] = []
 
+  static let unsafeOption: String = "ignoreStoreReadErrorWithClusterBreakingPotential"
   static let turnedReady: StatusError = .tooManyRequests("the pod became ready during eviction", retryAfterSeconds: 1)
   private static let kind: GroupVersionKind = GroupVersionKind(group: "", version: "v1", kind: "DeleteOptions")
   private static let schema: Schema? = SchemaCatalog.kubernetes.schema(named: "meta.v1.DeleteOptions")
@@ -46,6 +51,7 @@ package struct DeleteOptions: Sendable {
     value["gracePeriodSeconds"] = try target.integer("gracePeriodSeconds").map(Value.integer) ?? .null
     value["propagationPolicy"] = Value(target.value(of: "propagationPolicy"))
     value["orphanDependents"] = target.boolean("orphanDependents").map { Value($0) } ?? .null
+    value[Self.unsafeOption] = target.boolean(Self.unsafeOption).map { Value($0) } ?? .null
     for name in ["uid", "resourceVersion"] where !isCollection && target.value(of: name)?.isEmpty == false {
       value["preconditions"][name] = Value(target.value(of: name))
     }
@@ -98,11 +104,29 @@ package struct DeleteOptions: Sendable {
       propagation = orphan ? .orphan : .background
     }
     orphansDependents = orphan
+    if value[Self.unsafeOption] == true {
+      ignoresReadErrors = true
+      optionsNeedingObject = ["propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"]
+        .filter { !value[$0].isNull }
+    }
     if let seconds = gracePeriodSeconds, seconds < 0 {
       // A negative grace period is treated as the shortest one, 1 second. Source: Kubernetes' validation.
       gracePeriodSeconds = 1
     }
     if !errors.isEmpty { throw .invalidOptions(errors, kind: "DeleteOptions") }
+  }
+
+  /// Whether the request is an `UnsafeDeletion`.
+  ///
+  /// - Throws: 422 where it asks for one together with something that needs the object.
+  func isUnsafe(in version: @autoclosure () -> KubernetesVersion) throws(StatusError) -> Bool {
+    guard ignoresReadErrors, version().has(.allowUnsafeMalformedObjectDeletion) else { return false }
+    var problems: [String] = optionsNeedingObject.map { "cannot be set together with .\($0)" }
+    if problems.isEmpty, isOfCollection {
+      problems = ["is not allowed with DELETECOLLECTION, try again after removing the option"]
+    }
+    if problems.isEmpty { return true }
+    throw .invalidOptions(problems.map { .invalid(FieldPath(Self.unsafeOption), true, $0) }, kind: "DeleteOptions")
   }
 
   /// - Throws: 409 where the client means another object, or another version of it.

@@ -45,7 +45,9 @@ package final class ResourceRouter: Sendable {
     watches = WatchHandler(reader: reader, environment: environment)
     writes = WriteHandler(reader: reader, pipeline: pipeline, authorizer: authorizer, environment: environment)
     deletes = DeleteHandler(
-      reader: reader, lister: lister, deleter: deleter, plugins: registry.admission.plugins, environment: environment)
+      reader: reader, lister: lister, deleter: deleter,
+      unsafeDeletion: UnsafeDeletion(reader: reader, authorizer: authorizer.authorizer),
+      plugins: registry.admission.plugins, environment: environment)
     scales = ScaleHandler(
       reader: reader, pipeline: pipeline, dynamicAdmission: dynamicAdmission, environment: environment)
     bindings = BindingHandler(
@@ -71,7 +73,12 @@ package final class ResourceRouter: Sendable {
   func dispatch(
     _ request: HTTPRequest, _ info: RequestInfo, _ user: UserInfo, _ warnings: Warnings
   ) async throws(StatusError) -> HTTPResponse {
-    try reader.cache.checkGoverningObjects()
+    do throws(StatusError) { try reader.cache.checkGoverningObjects() } catch {
+      // An unsafe deletion runs no admission that needs those objects, and it is the way to get rid of a broken one.
+      guard info.verb == "delete", info.subresource.isEmpty,
+        (try? DeleteOptions(request).isUnsafe(in: reader.scheme().version)) == true
+      else { throw error }
+    }
     let groupVersion = GroupVersion(group: info.group, version: info.version)
     guard let resource = reader.scheme().resource(groupVersion, info.resource) else {
       // Custom resources are known only once the cache is filled.

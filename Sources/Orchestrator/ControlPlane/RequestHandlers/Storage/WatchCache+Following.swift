@@ -56,12 +56,17 @@ extension WatchCache {
     var query = StoreQuery(.prefix(Array(root.utf8)), limit: Limits.pageSize)
     var resources: [String: CachedResource] = [:]
     var undecryptable: [String: [String: String]] = [:]
+    var malformed: [String: [String: String]] = [:]
     let layout = layout()
     var revision = Revision.zero
     // Oldest page first.
-    var parsing: [Task<[(prefix: String, object: StoredObject)], Never>] = []
+    var parsing: [Task<[(prefix: String, key: String, object: StoredObject?)], Never>] = []
     func takePage() async {
-      for (prefix, object) in await parsing.removeFirst().value {
+      for (prefix, key, object) in await parsing.removeFirst().value {
+        guard let object else {
+          malformed[prefix, default: [:]][key] = Self.malformation(at: key)
+          continue
+        }
         resources[prefix, default: CachedResource(oldest: revision)].append(object)
       }
     }
@@ -85,9 +90,7 @@ extension WatchCache {
       parsing.append(
         Task { [readable] in
           let subtrees = SubtreeCache()
-          return readable.compactMap { record, key, prefix in
-            makeObject(record, key, prefix, subtrees).map { (prefix, $0) }
-          }
+          return readable.map { record, key, prefix in (prefix, key, makeObject(record, key, prefix, subtrees)) }
         })
       if parsing.count == Limits.parsedPages { await takePage() }
       guard page.hasMore, let last = page.records.last else { break }
@@ -111,6 +114,7 @@ extension WatchCache {
       let watchers = state.resources.values.flatMap(\.watchers)
       state.resources = resources
       state.undecryptable = undecryptable
+      state.malformed = malformed
       state.isReady = true
       state.revision = revision
       state.beginning = revision
@@ -208,6 +212,9 @@ extension WatchCache {
       prepared.append((change, key, prefix, object, change.kind == .put ? nil : written))
     }
     var ended: [Watcher] = []
+    // Only a batch with an unreadable record asks for the version.
+    let reportsMalformed: Bool =
+      prepared.contains { $0.change.kind == .put && $0.object == nil } && self.reportsMalformed
     let waiters = state.withLock { state in
       let beginning = state.beginning
       for (change, key, prefix, object, last) in prepared {
@@ -219,6 +226,16 @@ extension WatchCache {
           if state.undecryptable[prefix]?.isEmpty == true { state.undecryptable[prefix] = nil }
           state.resources[prefix, default: CachedResource(oldest: beginning)]
             .interrupt(key: key, revision: revision, ended: &ended)
+        }
+        let isMalformed: Bool = change.kind == .put && object == nil && failure == nil
+        if isMalformed || state.malformed[prefix]?[key] != nil {
+          state.malformed[prefix, default: [:]][key] = isMalformed ? Self.malformation(at: key) : nil
+          if state.malformed[prefix]?.isEmpty == true { state.malformed[prefix] = nil }
+          // Watchers would take the record for a deletion.
+          if isMalformed, reportsMalformed {
+            state.resources[prefix, default: CachedResource(oldest: beginning)]
+              .interrupt(key: key, revision: revision, ended: &ended)
+          }
         }
         let bytes: Int = state.resources[prefix, default: CachedResource(oldest: beginning)].apply(
           key: key, object: object, last: last, revision: revision, now: now, ended: &ended)

@@ -122,6 +122,8 @@ package final class WatchCache: Sendable {
     var followed: [String: LastChange] = [:]
     /// Why objects can't be decrypted, by storage prefix and key. None of them is in `resources`; no prefix is empty.
     var undecryptable: [String: [String: String]] = [:]
+    /// The same for records that hold no object.
+    var malformed: [String: [String: String]] = [:]
     /// The store has not answered for a while: the cache may lie far behind without knowing it.
     var isCutOff = false
     var waiters: [(revision: Revision, id: UInt64, continuation: CheckedContinuation<Bool, Never>)] =
@@ -149,6 +151,8 @@ package final class WatchCache: Sendable {
   let root: String
   let layout: @Sendable () -> StorageLayout
   let fieldIndex: FieldIndex
+  /// The served version of Kubernetes. It must not be read under the lock of `state`.
+  let version: @Sendable () -> KubernetesVersion
   let now: @Sendable () -> Timestamp
   let logger: Logger
 
@@ -156,9 +160,11 @@ package final class WatchCache: Sendable {
     store: any ObjectStore, root: String = "/registry/",
     layout: @escaping @Sendable () -> StorageLayout,
     fieldIndex: @escaping FieldIndex, executor: (any TaskExecutor)? = nil,
+    version: @escaping @Sendable () -> KubernetesVersion = { .oldest },
     now: @escaping @Sendable () -> Timestamp, logger: Logger
   ) {
     self.executor = executor
+    self.version = version
     self.store = store
     self.root = root
     self.layout = layout
