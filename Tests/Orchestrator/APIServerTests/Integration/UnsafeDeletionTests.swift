@@ -21,7 +21,7 @@ struct UnsafeDeletionTests {
       try await store.set("/registry/configmaps/default/b", "no object")
       try await waitFor("both records") { try await refusal()?.details?.causes.count == 2 }
       let error: StatusError? = try await refusal()
-      #expect(error?.reason == "StoreReadError")
+      #expect(error?.reason == "StorageReadError")
       #expect(error?.details?.causes.map(\.field) == ["a", "b"].map { "/registry/configmaps/default/\($0)" })
 
       #expect(try await delete("\(maps)/a") == 500)

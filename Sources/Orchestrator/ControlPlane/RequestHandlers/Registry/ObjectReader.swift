@@ -28,13 +28,17 @@ package final class ObjectReader: Sendable {
   package func object(
     _ record: StoreRecord, of resource: ResourceDefinition
   ) throws(StatusError) -> StoredObject {
-    try record.checkDecrypted()
     let key = String(decoding: record.key, as: UTF8.self)
-    guard
+    let failure: String? = record.decryptionFailure
+    guard failure == nil,
       let object = StoredObject(
         key: key, record: StoreRecordView(value: record.value, revision: record.modRevision),
         fields: { scheme().storage.fields(of: $0, prefix: resource.storageKeyPrefix()) })
-    else { throw .internalError("the stored object \(key) can't be read") }
+    else {
+      let why: String = failure ?? WatchCache.malformation(at: key)
+      guard cache.reportsMalformed else { throw .internalError(why) }
+      throw .internalError(StatusError.corruption(at: key, why, isUndecryptable: failure != nil))
+    }
     return object
   }
 
@@ -42,7 +46,6 @@ package final class ObjectReader: Sendable {
   package func stored(at key: String, of resource: ResourceDefinition) async throws(StatusError) -> StoredObject? {
     let record = try await storing { () throws(StoreError) in try await store.get(key).record }
     guard let record else { return nil }
-    try record.checkDecrypted()
     let view = StoreRecordView(value: record.value, revision: record.modRevision)
     // Comparing costs a twentieth of parsing.
     if let cached = cache.get(key: key, prefix: resource.storageKeyPrefix()), cached.isMade(of: view) { return cached }

@@ -26,6 +26,13 @@ extension StatusError {
     .internalError("the write may or may not have been applied: \(error.message)")
   }
 
+  /// Why a record can't be read, in the words of Kubernetes 1.37.
+  static func corruption(at key: String, _ why: String, isUndecryptable: Bool) -> String {
+    let problem: String = isUndecryptable ? "data from the storage is not transformable" : "object not decodable"
+    return "StorageError: corrupt object, Code: 7, Key: \(key), ResourceVersion: 0, AdditionalErrorMsg: "
+      + "\(problem) revision=0: \(why)"
+  }
+
   /// The error of a list with unreadable records. Its causes name the first hundred keys, as in Kubernetes.
   ///
   /// - Parameter failures: the reason for each key; not empty.
@@ -34,10 +41,7 @@ extension StatusError {
   ) -> StatusError {
     let limit: Int = 100
     var causes: [Cause] = failures.sorted { $0.key < $1.key }.prefix(limit).map { key, why in
-      let problem: String = isUndecryptable(key) ? "data from the storage is not transformable" : "object not decodable"
-      let message: String =
-        "StorageError: corrupt object, Code: 7, Key: \(key), ResourceVersion: 0, AdditionalErrorMsg: "
-        + "\(problem) revision=0: \(why)"
+      let message: String = corruption(at: key, why, isUndecryptable: isUndecryptable(key))
       return Cause(reason: "UnexpectedServerResponse", message: message, field: key)
     }
     let more: String = causes.count > 1 ? " (and \(causes.count - 1) more)" : ""
@@ -46,7 +50,7 @@ extension StatusError {
       causes.append(Cause(reason: "FieldValueTooMany", message: "too many errors, the list is truncated"))
     }
     return StatusError(
-      code: 500, reason: "StoreReadError", message: message,
+      code: 500, reason: "StorageReadError", message: message,
       details: Details(name: "list", group: resource.group, kind: resource.resource, causes: causes))
   }
 
