@@ -75,7 +75,7 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
 
   public func validate(_ definition: Value) -> [FieldError] {
     GroupApproval.problems(definition) + shapeProblems(definition)
-      + RuleDefinitions.problems(CustomResourceDefinitionView(definition))
+      + RuleDefinitions.problems(CustomResourceDefinitionView(definition), at: version)
   }
 
   private func shapeProblems(_ definition: Value) -> [FieldError] {
@@ -157,7 +157,8 @@ public struct CustomResourceDefinitionStrategy: ResourceStrategy {
     let hasNewSchemas = definition["spec"]["versions"] != old["spec"]["versions"]
     func problems(_ definition: Value) -> [FieldError] {
       shapeProblems(definition)
-        + (hasNewSchemas ? RuleDefinitions.problems(CustomResourceDefinitionView(definition), from: old) : [])
+        + (hasNewSchemas
+          ? RuleDefinitions.problems(CustomResourceDefinitionView(definition), from: old, at: version) : [])
     }
     let found = problems(definition)
     if found.isEmpty { return errors }

@@ -21,12 +21,15 @@ extension ResourceDefinition {
       }
     }
     let stored: GroupVersionKind = GroupVersionKind(group: webhookGroup, version: "v1beta1", kind: name)
+    let deprecation: String =
+      "\(stored.apiVersion) \(name) is deprecated in v1.37+, unavailable in v1.40+; use \(webhookGroup)/v1 \(name)"
     return [stored, kind(webhookGroup, name)].map { kind in
       ResourceDefinition(
         kind: kind, plural: plural, categories: ["api-extensions"], isNamespaced: false,
         storage: kind == stored
           ? nil : StorageForm(kind: stored, encode: convert(to: stored), decode: convert(to: kind)),
-        schema: schema("admissionregistration.\(kind.version).\(name)"), printer: printer, strategy: strategy)
+        schema: schema("admissionregistration.\(kind.version).\(name)"), printer: printer, strategy: strategy,
+        deprecation: kind == stored ? deprecation : nil, deprecatedBy: .mutatingPolicyBetaDeprecation)
     }
   }
 }

@@ -14,6 +14,8 @@ struct RuleCosts {
     static let schema: Double = 100_000_000
     /// How many expressions are named where the schema exceeds its budget.
     static let named: Int = 4
+    /// A name has up to 253 characters, and the estimate counts four bytes for each.
+    static let nameBytes: Int = 253 * 4
   }
 
   /// Identifies an expression across an update, even if it moves to another API version or list index.
@@ -34,7 +36,12 @@ struct RuleCosts {
   /// In the schema's order. An expression that doesn't compile has no entry.
   private(set) var entries: [Entry] = []
 
-  init(_ schema: StructuralSchema) { add(schema, isObject: true, .root, cardinality: 1) }
+  private let nameBytes: Int
+
+  init(_ schema: StructuralSchema, at version: KubernetesVersion = .oldest) {
+    nameBytes = version.has(.boundedNameCost) ? Limits.nameBytes : .max
+    add(schema, isObject: true, .root, cardinality: 1)
+  }
 
   /// - Parameter cardinality: how many values the schema can have in one object; nil below an unbounded list or map.
   private mutating func add(_ schema: StructuralSchema, isObject: Bool, _ path: FieldPath, cardinality: Double?) {
@@ -57,7 +64,8 @@ struct RuleCosts {
       let environment = ValidationRule.environment(of: rule, type)
       for (field, times) in [("rule", evaluations), ("messageExpression", 1)] {
         guard let source = rule[field].string,
-          let cost = environment.estimatedCost(of: source, sizes: { schema.maxSize(at: $0, isObject: isObject) })
+          let cost = environment.estimatedCost(
+            of: source, sizes: { [nameBytes] in schema.maxSize(at: $0, isObject: isObject, nameBytes: nameBytes) })
         else { continue }
         entries.append(
           Entry(

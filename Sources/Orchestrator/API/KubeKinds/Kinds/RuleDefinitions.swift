@@ -13,16 +13,19 @@ struct RuleDefinitions {
   private var errors: FieldErrors = FieldErrors()
   /// The definition that is being replaced; null for a new one.
   private let stored: Value
+  private let served: KubernetesVersion
   /// Estimated only where a schema exceeds a budget.
   private lazy var storedCosts: [RuleCosts] = CustomResourceDefinitionView(stored).parts("schema").map {
-    RuleCosts(StructuralSchema($0.version["schema"]["openAPIV3Schema"]))
+    RuleCosts(StructuralSchema($0.version["schema"]["openAPIV3Schema"]), at: served)
   }
 
-  private init(stored: Value) { self.stored = stored }
+  private init(stored: Value, served: KubernetesVersion) { (self.stored, self.served) = (stored, served) }
 
   /// What is wrong with the schemas and rules of all versions of a custom kind.
-  static func problems(_ view: CustomResourceDefinitionView, from stored: Value = .null) -> [FieldError] {
-    var definitions = RuleDefinitions(stored: stored)
+  static func problems(
+    _ view: CustomResourceDefinitionView, from stored: Value = .null, at served: KubernetesVersion = .oldest
+  ) -> [FieldError] {
+    var definitions = RuleDefinitions(stored: stored, served: served)
     for (version, path) in view.parts("schema", commonly: "validation") {
       definitions.check(version["schema"]["openAPIV3Schema"], path.child("openAPIV3Schema"))
     }
@@ -37,7 +40,7 @@ struct RuleDefinitions {
     guard problems.isEmpty else { return }
     let structure = StructuralSchema(schema)
     check(structure, isObject: true, path)
-    let costs = RuleCosts(structure)
+    let costs = RuleCosts(structure, at: served)
     if costs.isWithinBudget { return }
     let excesses = costs.problems(path, stored: storedCosts)
     errors += excesses

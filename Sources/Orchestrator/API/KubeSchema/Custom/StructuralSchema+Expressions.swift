@@ -5,6 +5,10 @@ import KubeAPI
 // Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions", "Validation functions" and "Type system".
 
 extension StructuralSchema {
+  /// The version of Kubernetes whose semantics the rules have while this task validates a custom resource. Schemas
+  /// can't hold it, because they outlive a raise of the version.
+  @TaskLocal package static var ruleVersion: KubernetesVersion = .oldest
+
   /// What every object has, declared or not.
   private static let everyObject = StructuralSchema([
     "type": "object",
@@ -191,7 +195,9 @@ private struct SchemaList: DatumList {
         return false
       }
     }
-    return true
+    // Before 1.37, the set [1, 2] equals [1, 1].
+    guard StructuralSchema.ruleVersion.has(.exactUnorderedListEquality) else { return true }
+    return Set(other.elements.map { Self.identity(of: $0, keys) }).count == own.count
   }
 
   /// Elements that are in both are those of the other list, in this one's places.

@@ -19,8 +19,10 @@ extension StructuralSchema {
 
   /// The greatest size of the value at a path below this schema; nil where the schema has no such value.
   ///
-  /// - Parameter isObject: this is a whole object, with a name of its own.
-  package func maxSize(at path: ArraySlice<SizePathStep>, isObject: Bool) -> Int? {
+  /// - Parameters:
+  ///   - isObject: this is a whole object, with a name of its own.
+  ///   - nameBytes: the bound of such an object's `metadata.name` and `metadata.generateName`.
+  package func maxSize(at path: ArraySlice<SizePathStep>, isObject: Bool, nameBytes: Int = .max) -> Int? {
     guard let step = path.first else { return maxSize }
     let next: StructuralSchema?
     switch step {
@@ -30,10 +32,16 @@ extension StructuralSchema {
     case .field(let name):
       // A `maxLength` of `metadata.name` counts.
       let field = FieldEscape.unescape(name)
-      if isObject, let size = property(field)?.maxSize(at: path.dropFirst(), isObject: false) { return size }
       next = visible(field, isObject: isObject)
+      if isObject, field == "metadata" {
+        let sizes: [Int] = [property(field), next].compactMap { $0?.maxSize(at: path.dropFirst(), isObject: false) }
+        return sizes.first.map { min($0, nameBytes) }
+      }
+      if isObject, let size = property(field)?.maxSize(at: path.dropFirst(), isObject: false, nameBytes: nameBytes) {
+        return size
+      }
     }
-    return next.flatMap { $0.maxSize(at: path.dropFirst(), isObject: $0.isEmbedded) }
+    return next.flatMap { $0.maxSize(at: path.dropFirst(), isObject: $0.isEmbedded, nameBytes: nameBytes) }
   }
 
   /// Bytes of a string, or elements of a list or map. Numbers and objects count as empty.

@@ -42,6 +42,8 @@ public final class ResourceDefinition: Sendable {
   public let structure: StructuralSchema?
   /// What every client of this version is told, where it is on its way out.
   public let deprecation: String?
+  /// The change that brings `deprecation`; nil if every version has it.
+  private let deprecatedBy: Feature?
   /// Whether these are the built-in pods: the objects that come by the thousand from one template.
   public let isPod: Bool
   /// Of a built-in kind: the version of Kubernetes whose fields and rules it has.
@@ -55,7 +57,7 @@ public final class ResourceDefinition: Sendable {
     subresources: [Subresource] = [], schema: Schema, selectableFields: [SelectableField] = [],
     printer: TablePrinter = .standard, strategy: any ResourceStrategy = StandardStrategy(),
     isStored: Bool = true, listKind: String? = nil, scale: Scale = Scale(), structure: StructuralSchema? = nil,
-    deprecation: String? = nil
+    deprecation: String? = nil, deprecatedBy: Feature? = nil
   ) {
     self.kind = kind
     apiVersion = kind.apiVersion
@@ -77,7 +79,7 @@ public final class ResourceDefinition: Sendable {
     self.isStored = isStored
     self.scale = scale
     self.structure = structure
-    self.deprecation = deprecation
+    (self.deprecation, self.deprecatedBy) = (deprecation, deprecatedBy)
     isPod = kind.group.isEmpty && plural == "pods"
     (version, gated) = (.oldest, nil)
   }
@@ -90,7 +92,8 @@ public final class ResourceDefinition: Sendable {
     (kind, apiVersion, listKind, isPod) = (other.kind, other.apiVersion, other.listKind, other.isPod)
     (plural, singular, shortNames, categories) = (other.plural, other.singular, other.shortNames, other.categories)
     (storagePrefix, keyPrefix, storage) = (other.storagePrefix, other.keyPrefix, other.storage)
-    (isNamespaced, isStored, deprecation) = (other.isNamespaced, other.isStored, other.deprecation)
+    (isNamespaced, isStored, deprecatedBy) = (other.isNamespaced, other.isStored, other.deprecatedBy)
+    deprecation = other.deprecatedBy.map(version.has) == false ? nil : other.deprecation
     (verbs, subresources, scale) = (other.verbs, other.subresources, other.scale)
     (schema, structure, selectableFields) = (other.schema, other.structure, other.selectableFields)
   }

@@ -12,6 +12,8 @@ public struct AdmissionPolicy: Sendable {
     public let message: String
     /// A status reason; empty for the usual one.
     public let reason: String
+    /// The place of the failed expression in `validations`.
+    public var index: Int = 0
   }
 
   /// The result of one evaluation.
@@ -96,16 +98,16 @@ public struct AdmissionPolicy: Sendable {
       return try result.get()
     }
     var denials: [Denial] = []
-    for validation in validations {
+    for (index, validation) in validations.enumerated() {
       do throws(AdmissionExpression.Failure) {
         if try evaluate(validation.expression).bool == true { continue }
         let message = try? validation.message.map(evaluate)?.message
         denials.append(
           Denial(
             message: message ?? validation.standardMessage,
-            reason: validation.source["reason"].string ?? ""))
+            reason: validation.source["reason"].string ?? "", index: index))
       } catch {
-        denials += failure(error.message)
+        denials += failure(error.message, at: index)
         if error.isFinal { return Verdict(denials: denials) }
       }
     }
@@ -124,8 +126,8 @@ public struct AdmissionPolicy: Sendable {
     return verdict
   }
 
-  private func failure(_ message: String) -> [Denial] {
-    ignoresFailures ? [] : [Denial(message: message, reason: "")]
+  private func failure(_ message: String, at index: Int = 0) -> [Denial] {
+    ignoresFailures ? [] : [Denial(message: message, reason: "", index: index)]
   }
 }
 
