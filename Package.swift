@@ -383,7 +383,7 @@ folder("Tests/Orchestrator") {
   tests("APIServerTests", data: ["Integration/Golden", "Integration/ControlPlane/Golden"])
     .uses("HostEnvironment Primitives KubeAPI APIServer EtcdTransport HTTP1Client HTTPServer ClusterSettings")
     .uses("ClusterPlan Machines KubeClient Controllers Manifests Prometheus Scheduler TestKit PKI KubeKinds Crypto")
-    .uses("NIOHTTP1 NIOPosix Logging NIOCore KubeSchema RequestHandlers APICensus")
+    .uses("NIOHTTP1 NIOPosix Logging NIOCore KubeSchema RequestHandlers APICensus CommonKinds")
   tests("ControllersTests", data: ["Golden"])
     .uses("HostEnvironment KubeAPI KubeClient PKI Controllers IngressRules TestKit KubeKinds Primitives ZoneInfo")
     .uses("Logging NIOCore KubeSchema")

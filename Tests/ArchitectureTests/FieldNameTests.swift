@@ -27,6 +27,8 @@ import Testing
     "runtimeSpec.process",
     // nft's JSON
     "elem.val",
+    // A kubeconfig
+    "context.user",
     // ExecCredential
     "spec.cluster",
     // OpenAPI documents

@@ -38,8 +38,12 @@ struct APIServerIdentityFlags: ParsableArguments {
   @Option(help: "Admission plugins to disable. Only ServiceAccount is accepted, for use without controllers.")
   var disableAdmissionPlugins = ""
 
+  @Option(help: "AdmissionConfiguration: Pod Security's defaults, event limits, and webhooks and policies from files.")
+  var admissionControlConfigFile: String = ""
+
   // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
   @Option(help: .hidden) var allowPrivileged = "true"
+  @Option(help: .hidden) var enableAggregatorRouting: Bool = true
   @Option(help: .hidden) var enableAdmissionPlugins: [String] = []
 
   /// The admission plugins that are always on, from the version that has them.
@@ -69,7 +73,19 @@ struct APIServerIdentityFlags: ParsableArguments {
     }
     configuration.givesServiceAccounts = disabled.isEmpty
     let enabled = enableAdmissionPlugins.flatMap { $0.split(separator: ",") }
-    if let other = enabled.first(where: { !Self.plugins.contains($0) }) {
+    if !admissionControlConfigFile.isEmpty {
+      do {
+        configuration.admission = try AdmissionConfiguration(
+          file: admissionControlConfigFile, alwaysOn: Self.plugins.map(String.init))
+      } catch {
+        throw ConfigurationError("--admission-control-config-file \(admissionControlConfigFile)", cause: error)
+      }
+    }
+    if enabled.contains("EventRateLimit"), !configuration.admission.limitsEvents {
+      throw UsageFailure(
+        "--enable-admission-plugins: EventRateLimit needs its limits in --admission-control-config-file")
+    }
+    if let other = enabled.first(where: { !Self.plugins.contains($0) && $0 != "EventRateLimit" }) {
       throw UsageFailure("--enable-admission-plugins: the plugin \(other) is not supported")
     }
     if let both = enabled.first(where: disabled.contains) {

@@ -38,14 +38,17 @@ public struct PodSecurityPolicy: Sendable, Equatable {
   /// Who makes pods that don't meet it, or what makes such pods, is told so. Where the labels don't say, it is what is
   /// enforced: who makes a template learns at once that its pods will be refused.
   public private(set) var warned = Standard()
+  /// Pods that don't meet it are noted in the audit log.
+  public private(set) var audited: Standard = Standard()
   /// What is wrong with the labels. A level to enforce that can't be read is the strictest one.
   public private(set) var errors: [FieldError] = []
 
-  public init(labels: Value, version: KubernetesVersion = .oldest) {
-    enforced = standard("enforce", labels, unreadable: .restricted)
-    _ = standard("audit", labels, unreadable: .privileged)
-    warned = standard("warn", labels, unreadable: .privileged)
-    (enforced.served, warned.served) = (version, version)
+  /// - Parameter defaults: what holds where a label is missing.
+  public init(labels: Value, version: KubernetesVersion = .oldest, defaults: PodSecurityPolicy? = nil) {
+    enforced = standard("enforce", labels, defaults?.enforced, unreadable: .restricted)
+    audited = standard("audit", labels, defaults?.audited, unreadable: .privileged)
+    warned = standard("warn", labels, defaults?.warned, unreadable: .privileged)
+    (enforced.served, audited.served, warned.served) = (version, version, version)
     let isEnforcedReadable = PodSecurityLevel(rawValue: labels[Self.label("enforce")].string ?? "") != nil
     if labels[Self.label("warn")].isNull, isEnforcedReadable, enforced.level.isStricter(than: warned.level) {
       warned.level = enforced.level
@@ -53,12 +56,17 @@ public struct PodSecurityPolicy: Sendable, Equatable {
     }
   }
 
+  /// The standards by the names of their labels.
+  public var modes: [(name: String, standard: Standard)] {
+    [("enforce", enforced), ("audit", audited), ("warn", warned)]
+  }
+
   private static func label(_ mode: String) -> String { "pod-security.kubernetes.io/\(mode)" }
 
   private mutating func standard(
-    _ mode: String, _ labels: Value, unreadable: PodSecurityLevel
+    _ mode: String, _ labels: Value, _ usual: Standard?, unreadable: PodSecurityLevel
   ) -> Standard {
-    var standard = Standard()
+    var standard = usual ?? Standard()
     let label = Self.label(mode)
     if let text = labels[label].string {
       let level = PodSecurityLevel(rawValue: text)
@@ -72,6 +80,7 @@ public struct PodSecurityPolicy: Sendable, Equatable {
       if Self.isVersion(text) {
         standard.version = text
       } else {
+        standard.version = "latest"
         note("must be \"latest\" or \"v1.x\"", "\(label)-version", text)
       }
     }

@@ -22,6 +22,7 @@ final class ClusterEvidence: Sendable {
     var timeline: WriteTimeline = WriteTimeline()
     var board: MachineBoard = MachineBoard()
     var servers: [MachinePlan.Server] = []
+    var leases: [Value] = []
     var shared: (verdict: Value, time: MonotonicTime)?
     var isJudging: Bool = false
   }
@@ -31,10 +32,12 @@ final class ClusterEvidence: Sendable {
   /// The machine that supervises this server; nil if none reports for it.
   let ownMachine: String?
   private let cache: WatchCache
+  private let ownAdmission: @Sendable () -> Value
   private let began: MonotonicTime = .now
   private let state: Mutex<State> = Mutex(State())
 
-  init(cache: WatchCache, ownMachine: String?) {
+  init(cache: WatchCache, ownMachine: String?, ownAdmission: @escaping @Sendable () -> Value = { [:] }) {
+    self.ownAdmission = ownAdmission
     (self.cache, self.ownMachine, planner) = (cache, ownMachine, MachinePlanner(cache: cache))
   }
 
@@ -42,6 +45,12 @@ final class ClusterEvidence: Sendable {
   var uptime: Duration { .now - began }
   var board: MachineBoard { state.withLock { $0.board } }
   var servers: [MachinePlan.Server] { state.withLock { $0.servers } }
+
+  /// A server on the loopback has no lease, and speaks for itself.
+  var admissionWarnings: [String] {
+    let leases: [Value] = state.withLock { $0.leases }
+    return AdmissionReports.warnings(leases.isEmpty ? [ownAdmission()] : leases)
+  }
 
   /// Whether missing evidence may just not have arrived yet.
   var isYoung: Bool { state.withLock { uptime - ($0.timeline.beginning ?? uptime) < Limits.youth } }
@@ -58,7 +67,7 @@ final class ClusterEvidence: Sendable {
       guard let host = lease["address"].string, let port = lease["port"].int else { return nil }
       return MachinePlan.Server(host: host, port: port, machine: lease["machine"].string)
     }
-    state.withLock { $0.servers = servers }
+    state.withLock { ($0.servers, $0.leases) = (servers, leases) }
     noteRevision()
   }
 

@@ -73,6 +73,7 @@ public final class KubeAPIServer: Sendable {
     public var reloadsEncryptionFile = false
     /// Nil: there is no audit log.
     public var audit: Audit?
+    package var admission: AdmissionConfiguration = AdmissionConfiguration()
     /// Whether new pods get a service account. Where no controllers run, there is none to get.
     public var givesServiceAccounts = true
     /// Files in PEM: the certificate that kubelets are shown, and its key. Nil: the server makes them.
@@ -159,6 +160,7 @@ public final class KubeAPIServer: Sendable {
   private let encryptionFile: EncryptionFile
   private let auditLog: AuditLog
   private let access: AccessKeeper
+  private let admission: ConfiguredAdmission
   private let version: VersionKeeper
   let cache: WatchCache
   private let registry: Registry
@@ -210,6 +212,7 @@ public final class KubeAPIServer: Sendable {
       file?.write(line) ?? true
     }
     access = try AccessKeeper(configuration, pki: credentials.pki, store: backend, logger: logger)
+    admission = try ConfiguredAdmission(configuration.admission, now: environment.now, logger: logger)
     let source = SchemeSource()
     let scheme: @Sendable () -> Scheme = { source.current }
     cache = WatchCache(
@@ -218,7 +221,9 @@ public final class KubeAPIServer: Sendable {
       fieldIndex: { prefix, value in scheme().storage.fields(of: value, prefix: prefix) },
       executor: EventLoopExecutor(storeLoop), version: { scheme().version }, now: environment.now, logger: logger)
     source.follow(cache)
-    version = VersionKeeper(emulated: configuration.emulatedVersion, store: backend, schemes: source, logger: logger)
+    version = VersionKeeper(
+      emulated: configuration.emulatedVersion, hasStaticManifests: configuration.admission.hasStaticManifests,
+      store: backend, schemes: source, logger: logger)
     let roles = RoleAuthorizer(cache: cache, authorizesNodes: access.authorizesNodes)
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
@@ -227,7 +232,8 @@ public final class KubeAPIServer: Sendable {
       tolerations: Admission.Tolerations(
         notReadySeconds: configuration.notReadyTolerationSeconds,
         unreachableSeconds: configuration.unreachableTolerationSeconds),
-      givesServiceAccounts: configuration.givesServiceAccounts, environment: environment, logger: logger)
+      givesServiceAccounts: configuration.givesServiceAccounts, configured: admission, environment: environment,
+      logger: logger)
     health = HealthChecks(cache: cache)
     nodes = try NodeConnector(
       credential: credentials.nodeClient, authority: credentials.authorityPEM, options: configuration.kubelets,
@@ -254,7 +260,7 @@ public final class KubeAPIServer: Sendable {
     let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
     flows = FlowController(inFlight)
     let survey: StoreSurvey = StoreSurvey(configuration, group: group)
-    evidence = ClusterEvidence(cache: cache, ownMachine: configuration.machineName)
+    evidence = ClusterEvidence(cache: cache, ownMachine: configuration.machineName) { [admission] in admission.report }
     let endpoints: ServerEndpoints = ServerEndpoints(
       documents: APIDocuments(
         scheme: scheme, serverAddress: Self.server(configuration, port: configuration.port), tokens: accountTokens,
@@ -277,7 +283,8 @@ public final class KubeAPIServer: Sendable {
       requestTimeout: configuration.requestTimeout,
       flows: configuration.usesPriorityAndFairness ? flows : nil, maxInFlight: MaxInFlightLimiter(inFlight),
       heartbeats: HeartbeatBatcher(storeLoop: storeLoop), auditLog: auditLog,
-      addMetrics: { [auditLog, cache, flows, evidence] page in
+      addMetrics: { [auditLog, cache, flows, evidence, admission] page in
+        admission.addMetrics(to: &page, server: Self.server(configuration, port: configuration.port))
         evidence.addMetrics(to: &page)
         flows.addMetrics(to: &page)
         accountTokens.addMetrics(to: &page)
@@ -477,6 +484,7 @@ public final class KubeAPIServer: Sendable {
         await following
       }
       group.addTask { [self] in await watchStore() }
+      group.addTask { [admission] in await admission.follow() }
       group.addTask { [self] in await encryptionFile.follow(for: store, cache: cache) }
       if configuration.compactionInterval > .zero {
         group.addTask { [self] in
@@ -513,7 +521,9 @@ public final class KubeAPIServer: Sendable {
       reader: registry.reader, pipeline: registry.pipeline, deleter: registry.deleter, serviceRanges: serviceRanges,
       servicePorts: configuration.servicePorts, health: health, address: address,
       port: listener.boundPort ?? configuration.port,
-      report: ClusterBuilds.report(of: configuration), publishesAddress: configuration.publishesAddress && isReachable,
+      report: { [configuration, admission] in
+        admission.report.members.reduce(into: ClusterBuilds.report(of: configuration)) { $0[$1.key] = $1.value }
+      }, publishesAddress: configuration.publishesAddress && isReachable,
       makesStandardObjects: configuration.makesStandardObjects, makesStorageClass: configuration.makesStorageClass,
       authorityPEM: credentials.pki?.authorityPEM,
       extensionAuthentication: credentials.extensionAuthentication, now: environment.now, logger: logger,

@@ -70,6 +70,7 @@ extension PageEndpoints {
     }
     if maySeeMachines {
       addMachines(to: &verdict, by: clocks)
+      verdict.add(warnings: evidence.admissionWarnings)
     } else {
       verdict.skip(["machines"], why: "no permission")
     }

@@ -37,7 +37,7 @@ struct Bootstrap: Sendable {
   let address: String
   let port: Int
   /// What the lease says of this server besides: see `ClusterBuilds`.
-  let report: Value
+  let report: @Sendable () -> Value
   /// Whether the server's address is one of the endpoints.
   let publishesAddress: Bool
   let makesStandardObjects: Bool
@@ -420,7 +420,7 @@ struct Bootstrap: Sendable {
   /// Notes this server's address for some seconds.
   private func publish() async throws(StatusError) {
     let (key, store) = (addressKey, reader.store)
-    var note: Value = report
+    var note: Value = report()
     (note["address"], note["port"]) = (Value(address), Value(port))
     for _ in 0..<3 {
       let outcome = try await storing { () throws(StoreError) -> StoreSwapOutcome in

@@ -57,6 +57,7 @@ package struct Admission: Sendable {
   var nodeLabels: @Sendable (_ name: String) -> Value = { _ in .null }
   /// Whether the cache has a namespace in the phase `Terminating`.
   var isTerminating: @Sendable (_ namespace: String) -> Bool = { _ in false }
+  var podSecurity: PodSecuritySettings = PodSecuritySettings()
 
   /// Namespaces that can't be deleted.
   static let lastingNamespaces: Set<String> = ["default", "kube-public", "kube-system"]

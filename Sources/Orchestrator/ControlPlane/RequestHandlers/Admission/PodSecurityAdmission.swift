@@ -12,13 +12,13 @@ extension Admission {
   ///   - warnings: takes what the author is told; nil where there is nobody to tell.
   func admitSecurity(
     _ object: Value, from old: Value, of resource: ResourceDefinition, subresource: String,
-    namespace: String, _ warnings: Warnings?
+    namespace: String, by author: UserInfo?, _ warnings: Warnings?
   ) async throws(StatusError) {
     switch (resource.kind.group, resource.plural) {
     case ("", "namespaces"): try admitLabels(of: object, from: old, resource, warnings)
     case ("", "pods"):
       guard subresource.isEmpty || subresource == "ephemeralcontainers",
-        old.isNull || Self.rights(of: object) != Self.rights(of: old)
+        old.isNull || Self.rights(of: object) != Self.rights(of: old), !isExempt(object, in: namespace, by: author)
       else { return }
       // A pod can outlive a namespace that was finalized by force, and must not become privileged by that.
       guard let policy = try await securityPolicy(of: namespace, auditing: object, at: resource.version) else {
@@ -33,10 +33,17 @@ extension Admission {
       Self.warn(of: object, policy, warnings)
     default:
       guard warnings != nil, subresource.isEmpty, let template = Self.template(of: object, resource),
+        !isExempt(template, in: namespace, by: author),
         let policy = try await securityPolicy(of: namespace, auditing: template, at: resource.version)
       else { return }
       Self.warn(of: template, policy, warnings)
     }
+  }
+
+  private func isExempt(_ pod: Value, in namespace: String, by author: UserInfo?) -> Bool {
+    guard let reason: String = podSecurity.exemption(of: pod, in: namespace, by: author) else { return false }
+    RequestAudit.current?.annotate("pod-security.kubernetes.io/exempt", reason)
+    return true
   }
 
   /// - Parameter pod: where it violates the namespace's `audit` standard, the audit log is told.
@@ -45,22 +52,13 @@ extension Admission {
     of namespace: String, auditing pod: Value, at version: KubernetesVersion
   ) async throws(StatusError) -> PodSecurityPolicy? {
     guard let found = try await find("", "namespaces", "", namespace) else { return nil }
-    let labels: Value = found["metadata"]["labels"]
-    if let audit = RequestAudit.current, audit.isRecorded {
-      // The labels of `audit` are read as those of `warn` are.
-      let audited = PodSecurityPolicy(
-        labels: [
-          "pod-security.kubernetes.io/warn": labels["pod-security.kubernetes.io/audit"],
-          "pod-security.kubernetes.io/warn-version": labels["pod-security.kubernetes.io/audit-version"],
-        ], version: version
-      ).warned
-      if let violations = audited.violations(by: pod) {
-        audit.annotate(
-          "pod-security.kubernetes.io/audit-violations",
-          "would violate PodSecurity \(quoted(audited.description)): \(violations)")
-      }
+    let policy: PodSecurityPolicy = podSecurity.policy(of: found, at: version)
+    if let audit = RequestAudit.current, audit.isRecorded, let violations = policy.audited.violations(by: pod) {
+      audit.annotate(
+        "pod-security.kubernetes.io/audit-violations",
+        "would violate PodSecurity \(quoted(policy.audited.description)): \(violations)")
     }
-    return PodSecurityPolicy(labels: labels, version: version)
+    return policy
   }
 
   private static func warn(of pod: Value, _ policy: PodSecurityPolicy, _ warnings: Warnings?) {
@@ -73,15 +71,20 @@ extension Admission {
     of namespace: Value, from old: Value, _ resource: ResourceDefinition, _ warnings: Warnings?
   ) throws(StatusError) {
     let name = namespace["metadata"]["name"].string ?? ""
-    let policy = PodSecurityPolicy(labels: namespace["metadata"]["labels"], version: resource.version)
-    let before = PodSecurityPolicy(labels: old["metadata"]["labels"])
+    let policy: PodSecurityPolicy = podSecurity.policy(of: namespace, at: resource.version)
+    let before: PodSecurityPolicy = podSecurity.policy(of: old, at: resource.version)
     if !policy.errors.isEmpty, policy.errors != before.errors {
       throw .invalid(resource.kind, name: name, policy.errors)
     }
+    guard let warnings, old.isNull || policy.enforced.mayForbidMore(than: before.enforced) else { return }
+    if podSecurity.namespaces.contains(name) {
+      return warnings.add([podSecurity.warning(aboutExempt: namespace)].compactMap(\.self))
+    }
     // A new namespace has no pods.
-    guard let warnings, !old.isNull, policy.enforced.mayForbidMore(than: before.enforced) else { return }
+    if old.isNull { return }
     let (pods, count) = pods(name, Limits.judgedPods)
-    warnings.add(policy.enforced.warnings(about: pods, of: count, in: name))
+    let judged: [Value] = pods.filter { !podSecurity.hasExemptRuntime($0) }
+    warnings.add(policy.enforced.warnings(about: judged, of: count - pods.count + judged.count, in: name))
   }
 
   /// What of a pod that exists can change and matters here: other changes are taken, whatever the pod may do already.

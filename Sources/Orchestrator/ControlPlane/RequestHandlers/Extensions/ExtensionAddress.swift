@@ -11,6 +11,8 @@ package struct ExtensionAddress: Sendable {
   let authority: String
   /// False where any certificate will do.
   let isVerified: Bool
+  /// The credentials for this program alone.
+  var login: WebhookLogin?
 
   /// - Parameter client: a webhook's `clientConfig`, or the specification of an APIService.
   package init(_ client: Value) {

@@ -27,6 +27,7 @@ package final class ExtensionConnections: Sendable {
     var isVerified: Bool
     /// How long it may take to connect.
     var timeout: Duration
+    var login: WebhookLogin?
   }
 
   private struct State {
@@ -69,16 +70,16 @@ package final class ExtensionConnections: Sendable {
     var addresses = found
     var request = request
     if place.service != nil { request.headers.append(("host", "\(target.host):\(target.port)")) }
+    if target.isSecure, let text = place.login?.authorization { request.headers.append(("authorization", text)) }
     let connectTimeout = timeout / addresses.count
     while true {
       let server = Server(
         address: addresses.removeFirst(), name: target.host, authority: place.authority,
-        isVerified: place.isVerified, timeout: connectTimeout)
+        isVerified: place.isVerified, timeout: connectTimeout, login: place.login)
       do {
         return try await pool(of: server).send(
           request, headTimeout: TimeAmount(timeout), isRepeatable: isRepeatable)
-      } catch let error as HTTPClientError where error.code == .cannotConnect && !addresses.isEmpty
-      {
+      } catch let error as HTTPClientError where error.code == .cannotConnect && !addresses.isEmpty {
         continue
       }
     }
@@ -139,6 +140,7 @@ package final class ExtensionConnections: Sendable {
     var tls: TLSConfiguration = try .client(trusting: server.authority, protocols: ["http/1.1"])
     if !server.isVerified { tls.certificateVerification = .none }
     if let credential { try tls.present(certificate: credential.certificatePEM, key: credential.keyPEM) }
+    try server.login?.present(in: &tls)
     return tls
   }
 }

@@ -34,48 +34,26 @@ package struct WebhookEndpoint: Sendable {
       if found == nil, !name.isEmpty { throw ConfigurationError("there is no \(kind) named \(name)") }
       return ConfigurationField(value: found?[kind] ?? .null, path: kind)
     }
-    func file(_ field: ConfigurationField) throws -> String {
-      let name = try field.text()
-      let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
-      return name.isEmpty ? "" : try read(name.hasPrefix("/") ? name : folder + name)
-    }
-    func pem(_ section: ConfigurationField, _ key: String) throws -> String {
-      guard let bytes = Base64.decode(try section[key + "-data"].text().filter { !$0.isWhitespace }) else {
-        throw section[key + "-data"].error("must be base64")
-      }
-      return PEM.normalized(bytes.isEmpty ? try file(section[key]) : String(decoding: bytes, as: UTF8.self))
-    }
+    func readNamed(_ name: String) throws -> String { try read(ConfigurationField.path(name, besides: path)) }
     let context = try entry("context", root["current-context"]).value
     let (cluster, user) = (try entry("cluster", context["cluster"]), try entry("user", context["user"]))
     try cluster.allow(
       "server", "certificate-authority", "certificate-authority-data", "insecure-skip-tls-verify", "tls-server-name",
       "disable-compression", "extensions")
-    try user.allow(
-      "client-certificate", "client-certificate-data", "client-key", "client-key-data", "token", "tokenFile",
-      "username", "password", "extensions")
     guard let url = HTTPTarget(try cluster["server"].text()) else {
       throw ConfigurationError("the cluster of current-context needs a server with an https or http URL")
     }
     self.url = url
 
-    var tls = try RemoteServer.tls(trusting: try pem(cluster, "certificate-authority"))
+    var tls = try RemoteServer.tls(trusting: try cluster.pem("certificate-authority", read: readNamed))
     if try cluster["insecure-skip-tls-verify"].text() == "true" { tls.certificateVerification = .none }
-    let (certificate, key) = (try pem(user, "client-certificate"), try pem(user, "client-key"))
-    if !certificate.isEmpty || !key.isEmpty {
-      guard (try? tls.present(certificate: certificate, key: key)) != nil else {
-        throw user.error("client-certificate and client-key must both be given, in PEM")
-      }
-      if (try? TLSContext(tls)) == nil { throw user.error("client-key is not the certificate's key") }
-    }
+    let login: WebhookLogin = try WebhookLogin(user, read: readNamed)
+    try login.present(in: &tls)
     let name = try cluster["tls-server-name"].text()
     server = RemoteServer(tls: tls, serverName: name.isEmpty ? nil : name, proxy: proxy)
 
-    let token = try (user.value["token"].isEmpty ? file(user["tokenFile"]) : user["token"].text()).trimmed
-    guard token.utf8.allSatisfy({ $0 >= 32 }) else { throw user.error("the token has a line break") }
-    let login = "\(try user["username"].text()):\(try user["password"].text())"
-    let credential = !token.isEmpty ? "Bearer \(token)" : login == ":" ? nil : "Basic \(Base64.encode(login.utf8))"
     // As kube-apiserver, it sends no credential in the clear.
-    authorization = url.isSecure ? credential : nil
+    authorization = url.isSecure ? login.authorization : nil
   }
 
   @discardableResult

@@ -32,17 +32,27 @@ import Logging
 ///
 /// # What is left out
 ///
-/// The action `Audit` writes every failure to the server's log, but only a request's first one to the audit log.
+/// The action `Audit` writes every failure to the server's log. The audit log gets a request's first 50, and before
+/// Kubernetes 1.37 only the first.
 /// Source: Kubernetes, "Validating Admission Policy".
 final class AdmissionPolicies: Sendable {
-  private let bound: CacheReading<[BoundPolicy<AdmissionPolicy>]>
+  private enum Limits {
+    /// Failures in one audit annotation. Source: Kubernetes.
+    static let auditedFailures: Int = 50
+    /// Their size together. The audit log would drop a whole annotation that exceeds the request's share.
+    static let auditedBytes: Int = RequestAudit.Limits.annotationBytes / 2
+  }
+
+  private let source: PolicySource<AdmissionPolicy>
   private let context: PolicyContext
 
   init(_ context: PolicyContext) {
     self.context = context
-    bound = CacheReading(
+    let files: StaticManifestSource? = context.configured.source(of: .validatingPolicy)
+    let stored: CacheReading<[BoundPolicy<AdmissionPolicy>]> = CacheReading(
       context.cache, "/registry/validatingadmissionpolicybindings/", "/registry/validatingadmissionpolicies/"
     ) { BoundPolicy.all(bindings: $0[0], policies: $0[1], compile: AdmissionPolicy.init) }
+    source = PolicySource(fromFiles: { files?.manifests.validatingPolicies }, fromAPI: stored)
   }
 
   /// Judges what is about to be written.
@@ -52,10 +62,13 @@ final class AdmissionPolicies: Sendable {
   func validate(
     _ resource: ResourceDefinition, _ warnings: Warnings?, _ request: () -> AdmissionRequest
   ) async throws(StatusError) {
-    guard !resource.isExemptFromPolicies, let bound = try await bound.settled(), !bound.isEmpty else { return }
+    let bound: [BoundPolicy<AdmissionPolicy>] = try await source.policies(for: resource)
+    if bound.isEmpty { return }
     let request = request()
     let (versions, find) = (context.scheme().versions(of: resource), context.find)
     var refusal: StatusError?
+    var failures: [Value] = []
+    defer { audit(failures) }
     for one in bound {
       guard let version = try await one.filter.version(for: request, of: versions, find) else {
         continue
@@ -68,7 +81,7 @@ final class AdmissionPolicies: Sendable {
           continue
         }
         // The others are judged, too, as they may warn.
-        let denial = try await judge(facts, request, by: one.policy, binding, warnings, &annotations)
+        let denial = try await judge(facts, request, by: one.policy, binding, warnings, &annotations, &failures)
         refusal = refusal ?? denial
       }
       for member in annotations.members {
@@ -78,10 +91,23 @@ final class AdmissionPolicies: Sendable {
     if let refusal { throw refusal }
   }
 
-  /// - Parameter annotations: collects the distinct values of each audit annotation.
+  private func audit(_ failures: [Value]) {
+    guard var first: Value = failures.first, let audit = RequestAudit.current else { return }
+    var shown: [Value] = Array(failures.prefix(Limits.auditedFailures))
+    if !context.scheme().version.has(.allPolicyFailuresAudited) {
+      first.remove("expressionIndex")
+      shown = [first]
+    }
+    while shown.count > 1, Value.array(shown).json.count > Limits.auditedBytes { shown.removeLast() }
+    audit.annotate("validation.policy.admission.k8s.io/validation_failure", Value.array(shown).jsonString)
+  }
+
+  /// - Parameters:
+  ///   - annotations: collects the distinct values of each audit annotation.
+  ///   - failures: collects the failures of bindings with the action `Audit`.
   private func judge(
     _ facts: AdmissionFacts, _ request: AdmissionRequest, by policy: AdmissionPolicy,
-    _ binding: PolicyBinding, _ warnings: Warnings?, _ annotations: inout Value
+    _ binding: PolicyBinding, _ warnings: Warnings?, _ annotations: inout Value, _ failures: inout [Value]
   ) async throws(StatusError) -> StatusError? {
     let parameters: [Value]
     switch try await context.parameters.find(policy.parameterKind, binding, request) {
@@ -107,10 +133,9 @@ final class AdmissionPolicies: Sendable {
         if binding.audits {
           let failure: Value = [
             "message": Value(denial.message), "policy": Value(policy.name), "binding": Value(binding.name),
-            "validationActions": Value(binding.actions),
+            "expressionIndex": Value(denial.index), "validationActions": Value(binding.actions),
           ]
-          RequestAudit.current?.annotate(
-            "validation.policy.admission.k8s.io/validation_failure", Value.array([failure]).jsonString)
+          failures.append(failure)
           context.logger.notice(
             "validation failed for {subject}: {reason}",
             metadata: [

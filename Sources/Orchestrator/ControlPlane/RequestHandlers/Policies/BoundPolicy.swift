@@ -12,6 +12,7 @@ struct PolicyContext: Sendable {
   let authorizer: any Authorizer
   /// For policies that match a different version of a custom resource than the request uses.
   let converter: ObjectConverter
+  let configured: ConfiguredAdmission
   let logger: Logger
 
   var parameters: PolicyParameters { PolicyParameters(cache: cache, scheme: scheme, find: find, converter: converter) }
@@ -32,6 +33,19 @@ struct BoundPolicy<Policy: Sendable>: Sendable {
         policy: compile(source), filter: RequestFilter(constraints: source["spec"]["matchConstraints"]),
         bindings: bindings)
     }
+  }
+}
+
+/// The policies of one plugin: first those from files, then those of the API.
+struct PolicySource<Policy: Sendable>: Sendable {
+  let fromFiles: @Sendable () -> [BoundPolicy<Policy>]?
+  let fromAPI: CacheReading<[BoundPolicy<Policy>]>
+
+  /// Policies from files also judge the policies of the API, since those can't be needed to remove them.
+  func policies(for resource: ResourceDefinition) async throws(StatusError) -> [BoundPolicy<Policy>] {
+    if resource.isReview { return [] }
+    let stored: [BoundPolicy<Policy>] = resource.isExemptFromPolicies ? [] : try await fromAPI.settled() ?? []
+    return fromFiles().map { $0 + stored } ?? stored
   }
 }
 

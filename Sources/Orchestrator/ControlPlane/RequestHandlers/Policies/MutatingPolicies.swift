@@ -39,14 +39,16 @@ final class MutatingPolicies: Sendable {
   /// Why a request is refused. All are collected: the answer has the first as its message, and each as a cause.
   private typealias Denial = (message: String, reason: StatusError.Reason)
 
-  private let bound: CacheReading<[BoundPolicy<MutatingPolicy>]>
+  private let source: PolicySource<MutatingPolicy>
   private let context: PolicyContext
 
   init(_ context: PolicyContext) {
     self.context = context
-    bound = CacheReading(
+    let files: StaticManifestSource? = context.configured.source(of: .mutatingPolicy)
+    let stored: CacheReading<[BoundPolicy<MutatingPolicy>]> = CacheReading(
       context.cache, "/registry/mutatingadmissionpolicybindings/", "/registry/mutatingadmissionpolicies/"
     ) { BoundPolicy.all(bindings: $0[0], policies: $0[1], compile: MutatingPolicy.init) }
+    source = PolicySource(fromFiles: { files?.manifests.mutatingPolicies }, fromAPI: stored)
   }
 
   /// The first round.
@@ -56,7 +58,8 @@ final class MutatingPolicies: Sendable {
   /// - Throws: 403 if a policy fails and its failures aren't ignored; 500 if a policy's result is not an object of the
   ///   kind.
   func mutate(_ resource: ResourceDefinition, _ request: () -> AdmissionRequest) async throws(StatusError) -> Round? {
-    guard !resource.isExemptFromPolicies, let bound = try await bound.settled(), !bound.isEmpty else { return nil }
+    let bound: [BoundPolicy<MutatingPolicy>] = try await source.policies(for: resource)
+    if bound.isEmpty { return nil }
     let request = request()
     guard request.operation != .delete else { return nil }
     var denials: [Denial] = []

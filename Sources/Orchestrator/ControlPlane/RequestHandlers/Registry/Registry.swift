@@ -14,7 +14,7 @@ package struct Registry: Sendable {
   package init(
     scheme: @escaping @Sendable () -> Scheme, store: EncryptedStore, cache: WatchCache, roles: RoleAuthorizer,
     allocation: ServiceAllocation, tolerations: Admission.Tolerations, givesServiceAccounts: Bool,
-    environment: ServerEnvironment, logger: Logger
+    configured: ConfiguredAdmission, environment: ServerEnvironment, logger: Logger
   ) {
     let client = WebhookClient(
       connections: ExtensionConnections(ServiceEndpoints(cache: cache), random: environment.random))
@@ -24,17 +24,19 @@ package struct Registry: Sendable {
     writer = StoreWriter(scheme: scheme, store: store, cache: cache, converter: converter)
 
     Admission.lendTimeZones()
-    let plugins = Admission(reader: reader, tolerations: tolerations, givesServiceAccounts: givesServiceAccounts)
+    var plugins = Admission(reader: reader, tolerations: tolerations, givesServiceAccounts: givesServiceAccounts)
+    plugins.podSecurity = configured.podSecurity
     let dynamicAdmission = DynamicAdmission(
       webhooks: AdmissionWebhooks(
         cache: cache, scheme: scheme, find: plugins.find, authorizer: roles, client: client, converter: converter,
-        environment: environment, logger: logger),
+        configured: configured, environment: environment, logger: logger),
       policies: PolicyContext(
-        cache: cache, scheme: scheme, find: plugins.find, authorizer: roles, converter: converter, logger: logger),
+        cache: cache, scheme: scheme, find: plugins.find, authorizer: roles, converter: converter,
+        configured: configured, logger: logger),
       plugins: plugins, random: environment.random)
     let allocator = ServiceAllocator(allocation: allocation, store: store, cache: cache, random: environment.random)
     admission = AdmissionChain(
-      plugins: plugins, dynamicAdmission: dynamicAdmission,
+      plugins: plugins, configured: configured, dynamicAdmission: dynamicAdmission,
       nodeRestriction: NodeRestriction(reader: reader, roles: roles),
       certificateSigner: CertificateSignerAdmission(roles: roles),
       claimStatus: ClaimStatusAdmission(roles: roles, plugins: plugins),

@@ -33,13 +33,19 @@ package final class VersionKeeper: Sendable {
 
   /// `--emulated-version`.
   private let emulated: KubernetesVersion?
+  /// Whether the admission configuration has a `staticManifestsDir`.
+  private let hasStaticManifests: Bool
   private let setting: VersionSetting = VersionSetting()
   private let store: any ObjectStore
   private let schemes: SchemeSource
   private let logger: Logger
   private let hasLoaded: Atomic<Bool> = Atomic(false)
 
-  package init(emulated: KubernetesVersion?, store: any ObjectStore, schemes: SchemeSource, logger: Logger) {
+  package init(
+    emulated: KubernetesVersion?, hasStaticManifests: Bool = false, store: any ObjectStore, schemes: SchemeSource,
+    logger: Logger
+  ) {
+    self.hasStaticManifests = hasStaticManifests
     (self.emulated, self.store, self.schemes, self.logger) = (emulated, store, schemes, logger)
   }
 
@@ -91,6 +97,11 @@ package final class VersionKeeper: Sendable {
       let advice: String = emulated < version ? "a version can't be lowered" : "then run 'martlet version raise'"
       throw StartFailure(
         "the cluster serves Kubernetes \(version): start without --emulated-version=\(emulated); \(advice)")
+    }
+    if hasStaticManifests, !version.has(.manifestBasedAdmissionControlConfig) {
+      throw StartFailure(
+        "staticManifestsDir needs Kubernetes 1.37, and the cluster serves \(version): start without that key in "
+          + "--admission-control-config-file, run 'martlet version raise', and add it again")
     }
     schemes.raise(to: version)
     hasLoaded.store(true, ordering: .releasing)

@@ -198,6 +198,9 @@ extension ResourceDefinition {
   /// Whether the resource is a TokenReview, an access review or the like.
   var isReview: Bool { !isStored && (kind.group == "authentication.k8s.io" || kind.group == "authorization.k8s.io") }
 
+  /// A broken webhook must not block the reviews by which other servers check their clients.
+  var isExemptFromWebhooks: Bool { isReview && version.has(.excludeAdmissionWebhookVirtualResources) }
+
   /// A broken policy must block neither its own removal nor the reviews by which other servers check their clients.
   var isExemptFromPolicies: Bool {
     isReview || kind.group == Self.webhookGroup && !plural.hasSuffix("webhookconfigurations")

@@ -28,7 +28,7 @@ import Logging
 ///
 /// Only what clients want is asked about. What the server does by itself (its bootstrap, the pod that an eviction
 /// deletes, the objects of a custom kind that goes) isn't, nor are webhook configurations: a webhook that refuses
-/// everything could never be taken away.
+/// everything could never be taken away. Webhooks from files (`StaticManifests`) come first, and do see those.
 ///
 /// # Worked example
 ///
@@ -39,7 +39,10 @@ import Logging
 /// Source: Kubernetes, "Dynamic Admission Control".
 final class AdmissionWebhooks: Sendable {
   /// The webhooks of a phase in the order in which they are asked.
-  private typealias Phase = CacheReading<[AdmissionWebhook]>
+  private struct Phase {
+    let fromFiles: StaticManifestSource?
+    let fromAPI: CacheReading<[AdmissionWebhook]>
+  }
 
   private let mutating: Phase
   private let validating: Phase
@@ -48,6 +51,7 @@ final class AdmissionWebhooks: Sendable {
   private let authorizer: any Authorizer
   private let uid: @Sendable () -> String
   private let client: WebhookClient
+  private let configured: ConfiguredAdmission
   private let converter: ObjectConverter
   private let logger: Logger
 
@@ -57,15 +61,16 @@ final class AdmissionWebhooks: Sendable {
   init(
     cache: WatchCache, scheme: @escaping @Sendable () -> Scheme, find: @escaping Admission.Find,
     authorizer: any Authorizer, client: WebhookClient, converter: ObjectConverter,
-    environment: ServerEnvironment, logger: Logger
+    configured: ConfiguredAdmission, environment: ServerEnvironment, logger: Logger
   ) {
-    func phase(_ prefix: String) -> Phase {
-      CacheReading(cache, prefix) { objects in
-        objects[0].flatMap { $0["webhooks"].elements.map(AdmissionWebhook.init) }
-      }
+    func phase(_ plugin: StaticManifests.Plugin, _ prefix: String) -> Phase {
+      Phase(
+        fromFiles: configured.source(of: plugin),
+        fromAPI: CacheReading(cache, prefix) { $0[0].flatMap { $0["webhooks"].elements.map(AdmissionWebhook.init) } })
     }
-    mutating = phase("/registry/mutatingwebhookconfigurations/")
-    validating = phase("/registry/validatingwebhookconfigurations/")
+    mutating = phase(.mutatingWebhook, "/registry/mutatingwebhookconfigurations/")
+    validating = phase(.validatingWebhook, "/registry/validatingwebhookconfigurations/")
+    self.configured = configured
     self.scheme = scheme
     self.find = find
     self.authorizer = authorizer
@@ -81,14 +86,18 @@ final class AdmissionWebhooks: Sendable {
   private func webhooks(
     _ phase: Phase, for resource: ResourceDefinition
   ) async throws(StatusError) -> [AdmissionWebhook] {
-    if resource.kind.group == ResourceDefinition.webhookGroup { return [] }
-    return try await phase.settled() ?? []
+    if resource.isExemptFromWebhooks { return [] }
+    let isOwnKind: Bool = resource.kind.group == ResourceDefinition.webhookGroup
+    let stored: [AdmissionWebhook] = isOwnKind ? [] : try await phase.fromAPI.settled() ?? []
+    return phase.fromFiles.map { $0.manifests.webhooks + stored } ?? stored
   }
 
   /// Whether webhooks may be asked about an operation on a resource.
   func concern(_ operation: AdmissionRequest.Operation, of resource: ResourceDefinition, subresource: String) -> Bool {
-    let webhooks = [mutating, validating].flatMap { $0.current ?? [] }
-    if webhooks.isEmpty { return false }
+    let webhooks = [mutating, validating].flatMap {
+      ($0.fromFiles?.manifests.webhooks ?? []) + ($0.fromAPI.current ?? [])
+    }
+    if webhooks.isEmpty || resource.isExemptFromWebhooks { return false }
     let versions = scheme().versions(of: resource)
     return webhooks.contains {
       $0.filter.version(for: operation, of: versions, subresource: subresource) != nil
@@ -209,7 +218,9 @@ final class AdmissionWebhooks: Sendable {
     let uid = uid()
     let request = try await converter.converted(request, to: version)
     do throws(WebhookFailure) {
-      let review = try await client.ask(webhook, request.review(uid: uid, in: version, as: webhook.reviewVersion))
+      let review = try await client.ask(
+        webhook, request.review(uid: uid, in: version, as: webhook.reviewVersion),
+        as: configured.login(of: mayChange ? .mutatingWebhook : .validatingWebhook, at: webhook.address))
       let answer = try AdmissionAnswer(
         review, to: uid, from: webhook.name, mayChange: mayChange, in: webhook.reviewVersion)
       for member in answer.auditAnnotations.members {

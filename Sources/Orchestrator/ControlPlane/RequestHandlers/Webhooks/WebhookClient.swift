@@ -15,12 +15,16 @@ struct WebhookClient: Sendable {
   let connections: ExtensionConnections
 
   /// Sends a question to an admission webhook and waits for the answer, no longer than the webhook's time-out.
-  func ask(_ webhook: AdmissionWebhook, _ question: Value) async throws(WebhookFailure) -> Value {
+  func ask(_ webhook: AdmissionWebhook, _ question: Value, as login: WebhookLogin? = nil) async throws(WebhookFailure)
+    -> Value
+  {
+    var address: ExtensionAddress = webhook.address
+    address.login = login
     let seconds = webhook.timeout.components.seconds
     // It is told how long it has.
     let query = "?timeout=\(seconds)s"
     do throws(WebhookFailure) {
-      return try await ask(webhook.address, query: query, timeout: webhook.timeout, question)
+      return try await ask(address, query: query, timeout: webhook.timeout, question)
     } catch {
       let url = webhook.address.target.map { "\($0)\(query)" } ?? ""
       throw WebhookFailure("failed to call webhook: Post \(quoted(url)): \(error.reason)").caused(by: error)

@@ -9,6 +9,7 @@ import Primitives
 /// no allocation and no async call, and all steps change the object in place.
 package final class AdmissionChain: Sendable {
   let plugins: Admission
+  let configured: ConfiguredAdmission
   let dynamicAdmission: DynamicAdmission
   let nodeRestriction: NodeRestriction
   let certificateSigner: CertificateSignerAdmission
@@ -20,12 +21,14 @@ package final class AdmissionChain: Sendable {
   let environment: ServerEnvironment
 
   init(
-    plugins: Admission, dynamicAdmission: DynamicAdmission, nodeRestriction: NodeRestriction,
+    plugins: Admission, configured: ConfiguredAdmission, dynamicAdmission: DynamicAdmission,
+    nodeRestriction: NodeRestriction,
     certificateSigner: CertificateSignerAdmission, claimStatus: ClaimStatusAdmission, escalation: EscalationCheck,
     naming: CustomResourceNaming,
     allocator: ServiceAllocator, scheme: @escaping @Sendable () -> Scheme, environment: ServerEnvironment
   ) {
     self.plugins = plugins
+    self.configured = configured
     self.dynamicAdmission = dynamicAdmission
     self.nodeRestriction = nodeRestriction
     self.certificateSigner = certificateSigner
@@ -106,14 +109,13 @@ package final class AdmissionChain: Sendable {
       case .validation where CertificateContents.concerns(write.resource):
         try CertificateContents.validate(
           state.object, from: state.old, write.resource, subresource: write.subresource, now: write.now)
-      case .validation:
-        if write.isCreate {
-          try write.resource.validate(state.object)
-        } else {
-          try write.resource.validateUpdate(
-            state.object, from: state.old, subresource: write.subresource.isEmpty ? nil : write.subresource,
-            warn: { write.options.warnings?.add($0) })
+      case .validation where write.resource.structure != nil:
+        let result: Result<Void, StatusError> = StructuralSchema.$ruleVersion.withValue(scheme().version) {
+          Result { () throws(StatusError) in try Self.validate(write, state) }
         }
+        try result.get()
+      case .validation:
+        try Self.validate(write, state)
       case .timeZoneValidation:
         try Admission.checkTimeZone(of: state.object, write.resource)
       case .certificateSigner:
@@ -137,7 +139,12 @@ package final class AdmissionChain: Sendable {
       case .podSecurity:
         try await plugins.admitSecurity(
           state.object, from: state.old, of: write.resource, subresource: write.subresource,
-          namespace: write.namespace, write.options.warnings)
+          namespace: write.namespace, by: write.options.author, write.options.warnings)
+      case .eventRateLimit:
+        try configured.admitEvent(state.object, write)
+      case .warnings where write.resource.kind.group == ResourceDefinition.webhookGroup && write.subresource.isEmpty:
+        write.options.warnings?.add(AdmissionKindRules.warnings(about: state.object, write.resource, in: scheme()))
+        fallthrough
       case .warnings:
         plugins.advise(
           on: state.object, from: state.old, of: write.resource, subresource: write.subresource, write.options.warnings)
@@ -148,6 +155,17 @@ package final class AdmissionChain: Sendable {
   }
 
   // MARK: Steps
+
+  private static func validate(_ write: WriteRequest, _ state: borrowing WriteState) throws(StatusError) {
+    if write.isCreate {
+      try write.resource.validate(state.object)
+      try AdmissionKindRules.checkName(ofNew: state.object, write.resource)
+    } else {
+      try write.resource.validateUpdate(
+        state.object, from: state.old, subresource: write.subresource.isEmpty ? nil : write.subresource,
+        warn: { write.options.warnings?.add($0) })
+    }
+  }
 
   private static func applyDefaults(_ write: WriteRequest, _ state: inout WriteState) {
     // An apply that changes no field gets no defaults. The storage version may prune them, and then every repetition

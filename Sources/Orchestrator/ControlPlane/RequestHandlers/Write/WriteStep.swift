@@ -53,6 +53,7 @@ enum WriteStep: CaseIterable {
   case serviceAccount
   case priority
   case podSecurity
+  case eventRateLimit
   case warnings
   /// ValidatingAdmissionPolicy, then ValidatingAdmissionWebhook.
   case policiesAndWebhooks
@@ -74,6 +75,7 @@ enum WriteStep: CaseIterable {
     case .customResourceNaming: CustomResourceNaming.concerns(write.resource, subresource: write.subresource)
     case .olderBuildTaint: write.resource.isNode
     case .claimStatus: write.subresource == "status" && write.resource.kind.group == "resource.k8s.io"
+    case .eventRateLimit: write.resource.plural == "events"
     case .resize: write.subresource == "resize"
     case .noOpDetection: !write.isCreate
     case .serviceAllocation: write.subresource.isEmpty && ServiceAllocation.concerns(write.resource)
