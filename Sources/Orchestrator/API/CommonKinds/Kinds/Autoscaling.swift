@@ -17,7 +17,9 @@ public enum AutoscalerBehavior {
   ]
 }
 
-struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
+struct HorizontalPodAutoscalerStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
+  var hasGeneration: Bool { version.has(.hpaGeneration) }
   let hasStatus = true
 
   /// The member in which each kind of metric is described.
@@ -55,8 +57,10 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
     var errors = FieldErrors()
     let least = spec["minReplicas"].integer ?? 1
     let most = spec["maxReplicas"].integer ?? 0
-    if least < 1 {
-      errors.append(.invalid(path.child("minReplicas"), spec["minReplicas"], "must be greater than or equal to 1"))
+    let floor: Int64 = version.has(.hpaScaleToZero) ? 0 : 1
+    if least < floor {
+      errors.append(
+        .invalid(path.child("minReplicas"), spec["minReplicas"], "must be greater than or equal to \(floor)"))
     }
     if most < 1 {
       errors.append(.invalid(path.child("maxReplicas"), .integer(most), "must be greater than 0"))
@@ -200,8 +204,15 @@ struct HorizontalPodAutoscalerStrategy: ResourceStrategy {
 }
 
 /// The first version, which knows the processor's utilization alone: what `kubectl autoscale` makes.
-struct HorizontalPodAutoscalerVersion1Strategy: ResourceStrategy {
+struct HorizontalPodAutoscalerVersion1Strategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
+  var hasGeneration: Bool { version.has(.hpaGeneration) }
   let hasStatus = true
+
+  /// A part of the spec is in annotations.
+  func changesGeneration(_ autoscaler: Value, from old: Value) -> Bool {
+    AutoscalerConversion.toSecond(autoscaler)["spec"] != AutoscalerConversion.toSecond(old)["spec"]
+  }
 
   func applyDefaults(_ autoscaler: inout Value) {
     autoscaler["spec"].setDefault("minReplicas", to: 1)
@@ -224,7 +235,7 @@ struct HorizontalPodAutoscalerVersion1Strategy: ResourceStrategy {
         .invalid(FieldPath("metadata").child("annotations"), autoscaler["metadata"]["annotations"], error.message)
       ]
     }
-    return HorizontalPodAutoscalerStrategy().validate(second)
+    return HorizontalPodAutoscalerStrategy(version: version).validate(second)
   }
 }
 
@@ -250,6 +261,7 @@ package enum AutoscalerConversion {
       new["metadata"]["annotations"][key] = nil
       if let value = try? Value(json: Array(text.utf8)) { new[part][member] = value }
     }
+    if let metrics: [Value] = new["spec"]["metrics"].array { new["spec"]["metrics"] = .array(metrics.map(renewed)) }
     if new["metadata"]["annotations"].isEmpty { new["metadata"]["annotations"] = nil }
     if let percent = new["spec"]["targetCPUUtilizationPercentage"].integer {
       new["spec"]["metrics"] = .array(
@@ -264,6 +276,30 @@ package enum AutoscalerConversion {
     new["spec"]["targetCPUUtilizationPercentage"] = nil
     new["status"]["currentCPUUtilizationPercentage"] = nil
     return new
+  }
+
+  /// Kubernetes writes an annotation's metrics with the flat fields of the first version. Other metrics stay as they are.
+  private static func renewed(_ metric: Value) -> Value {
+    var metric: Value = metric
+    for member in metric.members where member.value.object != nil && !member.value["target"].has("type") {
+      let flat: Value = member.value
+      let average: Value = flat.has("averageValue") ? flat["averageValue"] : flat["targetAverageValue"]
+      guard flat.has("targetValue") || flat.has("targetAverageUtilization") || !average.isNull else { continue }
+      var source: Value = flat.object.map { .object($0.filter { ["name", "container"].contains($0.key) }) } ?? [:]
+      source["describedObject"] = flat["target"]
+      if flat.has("metricName") {
+        source["metric"]["name"] = flat["metricName"]
+        source["metric"]["selector"] = flat.has("selector") ? flat["selector"] : flat["metricSelector"]
+      }
+      source["target"]["type"] =
+        flat.has("targetAverageUtilization") ? "Utilization" : average.isNull ? "Value" : "AverageValue"
+      // An Object metric can't omit `targetValue`, so it has a zero beside an average.
+      if average.isNull || flat["targetValue"].quantity != .zero { source["target"]["value"] = flat["targetValue"] }
+      source["target"]["averageValue"] = average
+      source["target"]["averageUtilization"] = flat["targetAverageUtilization"]
+      metric[member.key] = source
+    }
+    return metric
   }
 
   package static func toFirst(_ new: Value) -> Value {

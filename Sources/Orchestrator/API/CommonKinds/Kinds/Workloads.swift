@@ -292,6 +292,10 @@ struct StatefulSetStrategy: VersionedStrategy {
   func nameProblems(_ name: String, isPrefix: Bool) -> [String] { Names.labelProblems(name, isPrefix: isPrefix) }
 
   func applyDefaults(_ object: inout Value) {
+    let strategy: Value = object["spec"]["updateStrategy"]
+    if version.has(.maxUnavailableStatefulSet), strategy["type"] == "RollingUpdate", strategy.has("rollingUpdate") {
+      object["spec"]["updateStrategy"]["rollingUpdate"].setDefault("maxUnavailable", to: 1)
+    }
     for index in object["spec"]["volumeClaimTemplates"].elements.indices {
       var claim = object["spec"]["volumeClaimTemplates"][index]
       claim["apiVersion"] = "v1"
