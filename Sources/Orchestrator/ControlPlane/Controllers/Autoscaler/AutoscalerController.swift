@@ -18,12 +18,15 @@ struct AutoscalerController: Sendable {
     private let paces = Mutex<[ObjectKey: ScalingPace]>([:])
     let selectors: Mutex<AutoscalerSelectors> = Mutex(AutoscalerSelectors())
     let metrics: AutoscalerMetrics = AutoscalerMetrics()
+    /// The resource version of each autoscaler's last status write.
+    let written: Mutex<[ObjectKey: Int64]> = Mutex([:])
     func with<Result: Sendable>(_ key: ObjectKey, _ body: (inout ScalingPace) -> Result) -> Result {
       paces.withLock { body(&$0[key, default: ScalingPace()]) }
     }
     func forget(_ key: ObjectKey) {
       _ = paces.withLock { $0.removeValue(forKey: key) }
       selectors.withLock { $0.forget(key) }
+      written.withLock { $0[key] = nil }
       metrics.forget(key)
     }
   }
@@ -32,8 +35,9 @@ struct AutoscalerController: Sendable {
     let queue = WorkQueue<ObjectKey>()
     let memory: Memory = memory
     reconciler = Reconciler(name: "horizontalpodautoscaler", queue: queue, workers: 5, log: context.log) { key in
-      guard let autoscaler = context.informer(.autoscalers).get(key) else { return memory.forget(key) }
+      guard let cached: Value = context.informer(.autoscalers).get(key) else { return memory.forget(key) }
       defer { queue.add(key, after: Self.period) }
+      guard let autoscaler: Value = try await Self.withOwnWrites(cached, context, memory) else { return }
       try await Self.reconcile(key, autoscaler, context, memory)
     }
     context.informer(.autoscalers).addHandler { change in
@@ -48,23 +52,47 @@ struct AutoscalerController: Sendable {
     memory.metrics.forgetAll()
   }
 
+  /// Reads an autoscaler from the API server if the cache lacks its last status.
+  private static func withOwnWrites(_ cached: Value, _ context: ControllerContext, _ memory: Memory) async throws
+    -> Value?
+  {
+    let view: AnyObjectView = AnyObjectView(cached)
+    guard context.client.servedVersion.has(.staleControllerConsistencyHPA),
+      let written: Int64 = memory.written.withLock({ $0[ObjectKey(cached)] }),
+      Int64(view.resourceVersion) ?? written < written
+    else { return cached }
+    return try await context.client.find(.autoscalers, namespace: view.namespace, name: view.name)
+  }
+
+  /// - Returns: the autoscaler as it is stored now.
+  @discardableResult
+  private static func writeStatus(_ autoscaler: Value, _ context: ControllerContext, _ memory: Memory) async throws
+    -> Value
+  {
+    let stored: Value = try await context.client.update(.autoscalers, autoscaler, subresource: "status")
+    memory.written.withLock { $0[ObjectKey(autoscaler)] = Int64(AnyObjectView(stored).resourceVersion) }
+    return stored
+  }
+
   private static func reconcile(
     _ key: ObjectKey, _ autoscaler: Value, _ context: ControllerContext, _ memory: Memory
   ) async throws {
     let start: MonotonicTime = .now
-    let plan: AutoscalerPlan
+    var stored: Value = autoscaler
+    let outcome: AutoscalerPlan?
     do {
-      plan = try await scaleTarget(of: autoscaler, key, context, memory)
+      outcome = try await scaleTarget(of: &stored, key, context, memory)
     } catch {
-      plan = .unscalable(autoscaler, "\(error)", now: .now)
+      outcome = .unscalable(autoscaler, "\(error)", version: context.client.servedVersion.current, now: .now)
     }
     try Task.checkCancellation()
+    guard let plan: AutoscalerPlan = outcome else { return }
     for event in plan.events { context.events.record(autoscaler, event) }
     var isStatusWritten: Bool = true
     defer { memory.metrics.notePass(plan, isStatusWritten: isStatusWritten, duration: .now - start) }
-    if plan.autoscaler["status"] == autoscaler["status"] { return }
+    if plan.autoscaler["status"] == stored["status"] { return }
     do {
-      try await context.client.update(.autoscalers, plan.autoscaler, subresource: "status")
+      try await writeStatus(plan.autoscaler, context, memory)
     } catch {
       isStatusWritten = false
       // The retry waits for the next period, since each pass may double the replicas.
@@ -72,10 +100,13 @@ struct AutoscalerController: Sendable {
     }
   }
 
+  /// - Parameter stored: the autoscaler, which changes if a zero is announced.
+  /// - Returns: nil if the pass ends without a decision, because the autoscaler may be outdated.
   /// - Throws: only if the target's scale can't be read. The plan reports all other failures.
   private static func scaleTarget(
-    of autoscaler: Value, _ key: ObjectKey, _ context: ControllerContext, _ memory: Memory
-  ) async throws -> AutoscalerPlan {
+    of stored: inout Value, _ key: ObjectKey, _ context: ControllerContext, _ memory: Memory
+  ) async throws -> AutoscalerPlan? {
+    let (autoscaler, served): (Value, KubernetesVersion) = (stored, context.client.servedVersion.current)
     let reference = autoscaler["spec"]["scaleTargetRef"]
     let (version, kind) = (reference["apiVersion"].string ?? "v1", reference["kind"].string ?? "")
     guard let target = try await context.workloadType(apiVersion: version, kind: kind) else {
@@ -90,10 +121,9 @@ struct AutoscalerController: Sendable {
     var answers: [Int: AdapterMetric.Answer] = [:]
     var usage: Result<[String: Value], AutoscalerFailure> = .success([:])
     let start: MonotonicTime = .now
-    // Outside the range, no metric has a say.
-    if AutoscalerPlan.range(of: autoscaler).contains(current) {
+    if AutoscalerPlan.followsMetrics(autoscaler, current: current, version: served) {
       selection = memory.selectors.withLock { selectors in
-        selectors.claim(selector, for: key) { context.pods(in: key.namespace, matching: $0) }
+        selectors.claim(selector, for: key, version: served) { context.pods(in: key.namespace, matching: $0) }
       }
       if selection.problem == nil {
         answers = await AdapterMetric.fetchAll(of: AnyObjectView(autoscaler), pods: selector, context)
@@ -104,16 +134,35 @@ struct AutoscalerController: Sendable {
     var plan: AutoscalerPlan = memory.with(key) {
       AutoscalerPlan.decide(
         autoscaler, scale: scale, pods: selection.pods, problem: selection.problem, metrics: usage, answers: answers,
-        pace: &$0, now: .now)
+        pace: &$0, version: served, now: .now)
     }
     memory.metrics.noteProposals(of: plan, duration: .now - start)
     guard let replicas = plan.replicas else { return plan }
+    // An outdated condition would make a user's zero look like the autoscaler's.
+    if current == 0, served.has(.hpaScaleToZero),
+      (try? await context.isCurrent(AnyObjectView(autoscaler), .autoscalers)) != true
+    {
+      return nil
+    }
+    let isAnnounced: Bool = plan.announceZero()
+    if isAnnounced {
+      do {
+        stored = try await writeStatus(plan.autoscaler, context, memory)
+        plan.autoscaler["metadata"] = stored["metadata"]
+      } catch {
+        context.events.record(autoscaler, .warning, reason: "FailedUpdateStatus", message: "\(error)")
+        return nil
+      }
+    }
     do {
       try await write(replicas, to: scale, of: target, context)
       if autoscaler["spec"].has("behavior") { memory.with(key) { $0.note(change: replicas - current, at: .now) } }
       plan.finishRescale(failure: nil)
     } catch {
       plan.finishRescale(failure: "\(error)")
+      // A conflict may come from an earlier attempt that succeeded, and whose answer was lost.
+      let isRefused: Bool = !error.leavesOutcomeUnknown && (error as? StatusError)?.code != 409
+      if isAnnounced, isRefused, !ScaledToZero.isAnnounced(by: autoscaler, now: .now) { plan.setScaledToZero(false) }
     }
     return plan
   }

@@ -23,10 +23,12 @@ struct AutoscalerPlan: Equatable {
 
   /// Why `replicas` changes, for the event.
   private var cause: String = ""
+  private let version: KubernetesVersion
   private let now: Timestamp
 
-  private init(_ autoscaler: Value, _ now: Timestamp) {
+  private init(_ autoscaler: Value, _ version: KubernetesVersion, _ now: Timestamp) {
     self.autoscaler = autoscaler
+    self.version = version
     self.now = now
   }
 
@@ -40,20 +42,27 @@ struct AutoscalerPlan: Equatable {
   static func decide(
     _ autoscaler: Value, scale: Value, pods: [PodView], problem: AutoscalerSelectors.Problem? = nil,
     metrics: Result<[String: Value], AutoscalerFailure>, answers: [Int: AdapterMetric.Answer] = [:],
-    pace: inout ScalingPace, now: Timestamp
+    pace: inout ScalingPace, version: KubernetesVersion = .oldest, now: Timestamp
   ) -> AutoscalerPlan {
-    var plan = AutoscalerPlan(autoscaler, now)
+    var plan = AutoscalerPlan(autoscaler, version, now)
     let current = scale["spec"]["replicas"].integer ?? 0
     let range: ClosedRange<Int64> = range(of: autoscaler)
     pace.start(from: current, at: now)
     plan.autoscaler["status"]["currentReplicas"] = current > 0 ? Value(current) : .null
+    if version.has(.hpaGeneration) {
+      plan.autoscaler["status"]["observedGeneration"] = Value(AnyObjectView(autoscaler).generation)
+    }
     plan.set(
       "AbleToScale", true, "SucceededGetScale", "the HPA controller was able to get the target's current scale")
+    if ScaledToZero.holds(for: autoscaler) {
+      plan.setScaledToZero(current == 0 || ScaledToZero.isAnnounced(by: autoscaler, now: now))
+    }
     var desired = current
-    if !range.contains(current) || problem != nil, !autoscaler["status"]["currentMetrics"].isNull {
+    let followsMetrics: Bool = followsMetrics(autoscaler, current: current, version: version)
+    if !followsMetrics || problem != nil, !autoscaler["status"]["currentMetrics"].isNull {
       plan.autoscaler["status"].remove("currentMetrics")
     }
-    if current == 0, range.lowerBound > 0 {
+    if current == 0, !followsMetrics {
       plan.set(
         "ScalingActive", false, "ScalingDisabled",
         "scaling is disabled since the replica count of the target is zero")
@@ -61,6 +70,11 @@ struct AutoscalerPlan: Equatable {
       (desired, plan.cause) = (range.upperBound, "Current number of replicas above Spec.MaxReplicas")
     } else if current < range.lowerBound {
       (desired, plan.cause) = (range.lowerBound, "Current number of replicas below Spec.MinReplicas")
+      // A raised minimum ends the autoscaler's own zero, even if no metric can be read without pods.
+      if followsMetrics, problem == nil, let (recommended, metric) = plan.recommend(scale, pods, metrics, answers) {
+        desired = max(desired, plan.follow(recommended, current, range, &pace))
+        if recommended > 0 { plan.cause = "\(metric) above target" }
+      }
     } else if let problem {
       plan.report(problem)
       return plan
@@ -76,6 +90,31 @@ struct AutoscalerPlan: Equatable {
       plan.replicas = desired
     }
     return plan
+  }
+
+  /// Whether the metrics have a say at this size. They have none outside the range, or at a user's zero.
+  static func followsMetrics(_ autoscaler: Value, current: Int64, version: KubernetesVersion) -> Bool {
+    current == 0 && version.has(.hpaScaleToZero)
+      ? ScaledToZero.mayLeave(autoscaler) : range(of: autoscaler).contains(current)
+  }
+
+  /// Announces a scale to zero in ``autoscaler``; see ``ScaledToZero``.
+  ///
+  /// - Returns: whether the status must be stored before the target is scaled.
+  mutating func announceZero() -> Bool {
+    guard replicas == 0, version.has(.hpaScaleToZero) else { return false }
+    // The announcement's time starts again with each attempt.
+    setScaledToZero(false)
+    setScaledToZero(true)
+    autoscaler["status"]["desiredReplicas"] = autoscaler["status"]["currentReplicas"]
+    return true
+  }
+
+  mutating func setScaledToZero(_ isTrue: Bool) {
+    guard version.has(.hpaScaleToZero) else { return }
+    set(
+      ScaledToZero.type, isTrue, isTrue ? "ScaledToZero" : "NotScaledToZero",
+      "the HPA controller \(isTrue ? "scaled" : "did not scale") the workload to zero")
   }
 
   /// From `minReplicas` to `maxReplicas`.
@@ -99,12 +138,15 @@ struct AutoscalerPlan: Equatable {
     autoscaler["status"]["lastScaleTime"] = Value(now)
     set(
       "AbleToScale", true, "SucceededRescale", "the HPA controller was able to update the target scale to \(replicas)")
+    setScaledToZero(replicas == 0)
     events.append(PlanEvent(reason: "SuccessfulRescale", message: message))
   }
 
   /// Where the target, or its number of pods, can't be found out.
-  static func unscalable(_ autoscaler: Value, _ why: String, now: Timestamp) -> AutoscalerPlan {
-    var plan = AutoscalerPlan(autoscaler, now)
+  static func unscalable(_ autoscaler: Value, _ why: String, version: KubernetesVersion = .oldest, now: Timestamp)
+    -> AutoscalerPlan
+  {
+    var plan = AutoscalerPlan(autoscaler, version, now)
     plan.set(
       "AbleToScale", false, "FailedGetScale",
       "the HPA controller was unable to get the target's current scale: \(why)")
@@ -113,8 +155,10 @@ struct AutoscalerPlan: Equatable {
   }
 
   private mutating func set(_ type: String, _ isTrue: Bool, _ reason: String, _ message: String) {
+    let generation: Int64 = AnyObjectView(autoscaler).generation
     autoscaler.setCondition(
-      type, status: isTrue ? "True" : "False", reason: reason, message: message, now: now)
+      type, status: isTrue ? "True" : "False", reason: reason, message: message, now: now,
+      extra: version.has(.hpaGeneration) && generation > 0 ? ["observedGeneration": Value(generation)] : [:])
   }
 
   private mutating func warn(_ reason: String, _ message: String) {
@@ -150,15 +194,19 @@ struct AutoscalerPlan: Equatable {
     var best: (replicas: Int64, metric: String)?
     var failures: [(reason: String, message: String, context: String)] = []
     var values: [Value] = []
+    let mayReachZero: Bool = version.has(.hpaScaleToZero) && Self.range(of: autoscaler).lowerBound == 0
     for (index, metric) in wanted.enumerated() {
       let type = metric["type"].string ?? ""
       do throws(AutoscalerFailure) {
-        let (replicas, name, value) =
+        let (proposed, name, value) =
           if let custom = AdapterMetric(metric, namespace: AnyObjectView(autoscaler).namespace) {
             try custom.read(answers[index], scale: scale, pods: pods, tolerance: tolerance, now: now)
           } else {
             try Self.read(metric, type, current, pods, tolerance, now, metrics)
           }
+        // A `value` target multiplies by the ready pods. That must not stop a pod that is still starting up from zero.
+        let hasDemand: Bool = value[type.lowercased()]["current"]["value"].quantity ?? .zero > .zero
+        let replicas: Int64 = hasDemand && mayReachZero ? max(proposed, 1) : proposed
         values.append(value)
         proposals.append(Proposal(type: type, replicas: replicas))
         if best.map({ replicas > $0.replicas }) ?? true { best = (replicas, name) }

@@ -17,9 +17,9 @@ struct AutoscalerSelectors {
   /// Records an autoscaler's selector.
   ///
   /// - Parameter find: returns the pods that a selector matches.
-  mutating func claim(_ text: String, for autoscaler: ObjectKey, find: (LabelSelector) -> [PodView])
-    -> (pods: [PodView], problem: Problem?)
-  {
+  mutating func claim(
+    _ text: String, for autoscaler: ObjectKey, version: KubernetesVersion = .oldest, find: (LabelSelector) -> [PodView]
+  ) -> (pods: [PodView], problem: Problem?) {
     forget(autoscaler)
     if text.isEmpty { return ([], .missing) }
     let selector: LabelSelector
@@ -32,7 +32,10 @@ struct AutoscalerSelectors {
     let pods: [PodView] = find(selector)
     let claimants: Set<ObjectKey> = Set(pods.flatMap { index.matching($0.labels, in: autoscaler.namespace) })
     guard claimants.count > 1 else { return (pods, nil) }
-    let names: String = claimants.map(\.description).sorted().joined(separator: " ")
-    return ([], .ambiguous("pods by selector \(text) are controlled by multiple HPAs: [\(names)]"))
+    let names: [String] = claimants.map(\.description).sorted()
+    let rivals: String =
+      version.has(.hpaOptimizedSelectorStore)
+      ? "more than one HPA (e.g. [\(names[0]) \(names[1])])" : "multiple HPAs: [\(names.joined(separator: " "))]"
+    return ([], .ambiguous("pods by selector \(text) are controlled by \(rivals)"))
   }
 }
