@@ -12,6 +12,18 @@ import Testing
     #expect(plan.create == nil && plan.events.map(\.reason) == reasons)
   }
 
+  @Test(arguments: [(KubernetesVersion.v136, 0), (.v137, 1)])
+  func `a Job that exists for the due time becomes active`(version: KubernetesVersion, active: Int) {
+    let last: Value = Value(Timestamp(secondsSinceEpoch: 60))
+    let cron: Value = [
+      "metadata": ["name": "c"], "spec": ["schedule": "* * * * *"], "status": ["lastScheduleTime": last],
+    ]
+    let job: JobView = JobView(["metadata": ["name": "c-2", "uid": "1"]])
+    let plan: CronJobPlan = .decide(
+      AnyObjectView(cron), jobs: [job], version: version, now: Timestamp(secondsSinceEpoch: 130), offset: { _, _ in 0 })
+    #expect(plan.create == nil && plan.status["active"].elements.count == active)
+  }
+
   @Test func `the history goes by start times, and a long pause is reported`() throws {
     let cron = try Value(
       json: """

@@ -15,7 +15,7 @@ import Testing
       .map { PodView(SetCase.pod($1[0], name: "s-\($0)")) }
     return StatefulSetPlan.decide(
       AnyObjectView(set), pods: pods, update: "s-new", hasCurrentRevision: !row.options.contains("forgotten"),
-      now: SetCase.now)
+      version: row.options.contains("1.37") ? .v137 : .oldest, now: SetCase.now)
   }
 
   private func check(_ table: String, _ words: (StatefulSetPlan) -> [String]) {
@@ -44,6 +44,30 @@ import Testing
       pods below the first ordinal go | start=1 replicas=1 | new, new | s-0
       """
     check(table) { plan in plan.create.map { "\($0.ordinal)=\($0.isNew ? "new" : "old")" } + plan.delete }
+  }
+
+  @Test func `since 1.37 an update keeps to its limit, and replaces unavailable pods first`() {
+    let table: String = """
+      a lower pod uses up the limit | 1.37 Parallel | new-unready, old |
+      unless it can be replaced | 1.37 Parallel | old-unready, old | s-0
+      all of those go at once | 1.37 Parallel | old-unready, old, old-Pending | s-2 s-0
+      the rest of the limit is for the highest | 1.37 Parallel down=2 | old-unready, old, old | s-0 s-2
+      a terminating pod counts | 1.37 Parallel down=2 | old-ending, old, old | s-2
+      and so does one below the partition | 1.37 Parallel partition=1 | old-unready, old |
+      a percentage is rounded down | 1.37 down=70% | old, old, old, old | s-3 s-2
+      an ordered update waits for every pod | 1.37 down=2 | old-unready, old, old |
+      no pod is created only to be replaced | 1.37 Parallel current=1 | none, old, new-unready | 0=new
+      """
+    check(table) { plan in plan.create.map { "\($0.ordinal)=\($0.isNew ? "new" : "old")" } + plan.delete }
+  }
+
+  @Test func `since 1.37 an update by deletions completes`() {
+    let table: String = """
+      before | OnDelete | new, new | s-old
+      with all pods | 1.37 OnDelete | new, new | s-new
+      with some | 1.37 OnDelete | old, new | s-old
+      """
+    check(table) { [$0.status["currentRevision"].string ?? ""] }
   }
 
   @Test func `counts all, available, current and updated pods`() {

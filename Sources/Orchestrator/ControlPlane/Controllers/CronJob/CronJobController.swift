@@ -36,7 +36,9 @@ struct CronJobController: Sendable {
     let isSettled = try await expectations.areMet(key, in: context.informer(.jobs), selector: "", context.client)
     guard isSettled else { return queue.add(key, after: .seconds(1)) }
     let jobs: [JobView] = try await jobs(of: cron, context)
-    var plan = CronJobPlan.decide(cron, jobs: jobs, memory: schedules.recall(cron), now: .now, offset: offset)
+    var plan = CronJobPlan.decide(
+      cron, jobs: jobs, memory: schedules.recall(cron), version: context.client.servedVersion.current, now: .now,
+      offset: offset)
     schedules.keep(plan.memory, for: cron)
     if let seconds = plan.checkAgainAfter { queue.add(key, after: .seconds(seconds)) }
     // An old status would start a Job again that has run and is gone.

@@ -27,8 +27,8 @@ struct CronJobPlan: Equatable {
   ///   - memory: the previous plan's.
   ///   - offset: seconds east of Greenwich at a moment in a named zone (nil: the controllers' own).
   static func decide(
-    _ cron: AnyObjectView, jobs: [JobView], memory: ScheduleMemory? = nil, now: Timestamp,
-    offset: (_ zone: String?, Timestamp) -> Int64?
+    _ cron: AnyObjectView, jobs: [JobView], memory: ScheduleMemory? = nil, version: KubernetesVersion = .oldest,
+    now: Timestamp, offset: (_ zone: String?, Timestamp) -> Int64?
   ) -> CronJobPlan {
     var plan = CronJobPlan(status: cron.object["status"].isNull ? [:] : cron.object["status"])
     plan.memory = ScheduleMemory(cron, after: memory, now: now)
@@ -54,7 +54,7 @@ struct CronJobPlan: Equatable {
     }
     do throws(CronSchedule.Failure) {
       let schedule = try CronSchedule(fields)
-      plan.start(cron, jobs, schedule, now) { offset(zone, $0) ?? 0 }
+      plan.start(cron, jobs, schedule, version, now) { offset(zone, $0) ?? 0 }
     } catch {
       plan.events.append(
         PlanEvent(
@@ -131,7 +131,7 @@ struct CronJobPlan: Equatable {
   }
 
   private mutating func start(
-    _ cron: AnyObjectView, _ jobs: [JobView], _ schedule: CronSchedule, _ now: Timestamp,
+    _ cron: AnyObjectView, _ jobs: [JobView], _ schedule: CronSchedule, _ version: KubernetesVersion, _ now: Timestamp,
     _ offset: (Timestamp) -> Int64
   ) {
     let start = cron.object["status"]["lastScheduleTime"].timestamp ?? cron.creationTime
@@ -167,8 +167,14 @@ struct CronJobPlan: Equatable {
     }
     let name = "\(cron.name)-\(due.secondsSinceEpoch / 60)"
     // It was started, and the status that would say so was not written.
-    if jobs.contains(where: { $0.name == name }) {
+    if let job: JobView = jobs.first(where: { $0.name == name }) {
       status["lastScheduleTime"] = Value(due)
+      // `observe` has missed a Job without the annotation.
+      if version.has(.cronJobAdoption), !job.isFinished,
+        !status["active"].elements.contains(where: { $0["uid"].string == job.uid })
+      {
+        status["active"].append(Self.reference(to: job))
+      }
       return
     }
     let running = status["active"].elements.compactMap { $0["name"].string }

@@ -3,14 +3,18 @@ import KubeClient
 
 /// Carries out `StatefulSetPlan`s.
 struct StatefulSetController: Sendable {
+  private let context: ControllerContext
   private let reconciler: Reconciler<ObjectKey>
+  private let queue: WorkQueue<ObjectKey> = WorkQueue()
+  private let metrics: StatefulSetMetrics = StatefulSetMetrics()
 
   init(_ context: ControllerContext) {
-    let queue = WorkQueue<ObjectKey>()
+    self.context = context
+    let (queue, metrics): (WorkQueue<ObjectKey>, StatefulSetMetrics) = (queue, metrics)
     let expectations = Expectations()
     let pace: Pace = Pace()
     reconciler = Reconciler(name: "statefulset", queue: queue, workers: 4, log: context.log) {
-      try await Self.reconcile($0, context, queue, expectations, pace)
+      try await Self.reconcile($0, context, queue, expectations, pace, metrics)
     }
     context.informer(.statefulSets).addHandler { queue.add(ObjectKey($0.object), after: pace.pause(after: $0)) }
     context.follow(
@@ -23,13 +27,22 @@ struct StatefulSetController: Sendable {
     Self.followClaims(context, queue)
   }
 
-  func run() async { await reconciler.run() }
+  func run() async {
+    await withDiscardingTaskGroup { group in
+      group.addTask { await context.requeueAfterRaise(.statefulSets, in: queue) }
+      await reconciler.run()
+    }
+    metrics.forgetAll()
+  }
 
   private static func reconcile(
     _ key: ObjectKey, _ context: ControllerContext, _ queue: WorkQueue<ObjectKey>,
-    _ expectations: Expectations, _ pace: Pace
+    _ expectations: Expectations, _ pace: Pace, _ metrics: StatefulSetMetrics
   ) async throws {
-    guard let object = context.informer(.statefulSets).get(key) else { return expectations.forget(key) }
+    guard let object = context.informer(.statefulSets).get(key) else {
+      metrics.forget(key)
+      return expectations.forget(key)
+    }
     let set = AnyObjectView(object)
     if try await PodAdoption.adopt(
       into: object, .statefulSets, selector: DaemonSetController.selector(of: object),
@@ -49,9 +62,12 @@ struct StatefulSetController: Sendable {
     }
     pods = history.relabeled(pods, as: history.currentName, revision: revision)
     let old: Value? = revisions.first { AnyObjectView($0).name == current }
+    let version: KubernetesVersion = context.client.servedVersion.current
     let plan: StatefulSetPlan = pace.measure(key) {
-      StatefulSetPlan.decide(set, pods: pods, update: history.currentName, hasCurrentRevision: old != nil, now: .now)
+      StatefulSetPlan.decide(
+        set, pods: pods, update: history.currentName, hasCurrentRevision: old != nil, version: version, now: .now)
     }
+    if version.has(.maxUnavailableStatefulSet) { metrics.note(plan, of: object) }
     // The status chooses the old template, and the cache may lack the status that this controller wrote last.
     if mayAct, current != history.currentName, plan.create.contains(where: { !$0.isNew }),
       try await !context.isCurrent(set, .statefulSets)

@@ -18,6 +18,9 @@ public struct StatefulSetPlan: Sendable, Equatable {
   /// The status if the API server refuses the update's deletions.
   var statusAfterRefusal: Value = [:]
   public var checkAgainAfter: Int64?
+  /// How many of the wanted pods are missing or unavailable, and how many an update allows.
+  var unavailable: Int64 = 0
+  var maxUnavailable: Int64 = 1
 
   public struct Creation: Sendable, Equatable {
     public var ordinal: Int64
@@ -32,9 +35,10 @@ public struct StatefulSetPlan: Sendable, Equatable {
   ///   - update: the name of the template's revision.
   ///   - hasCurrentRevision: whether the revision that the status calls current still exists.
   public static func decide(
-    _ set: AnyObjectView, pods: [PodView], update: String, hasCurrentRevision: Bool = true, now: Timestamp
+    _ set: AnyObjectView, pods: [PodView], update: String, hasCurrentRevision: Bool = true,
+    version: KubernetesVersion = .oldest, now: Timestamp
   ) -> StatefulSetPlan {
-    var decision = Decision(set, pods, update, now)
+    var decision = Decision(set, pods, update, version, now)
     if !hasCurrentRevision { decision.current = update }
     if !set.isBeingDeleted { decision.run() }
     decision.writeStatus()
@@ -133,6 +137,7 @@ extension StatefulSetPlan {
     let set: AnyObjectView
     let update: String
     var current: String
+    let version: KubernetesVersion
     let now: Timestamp
     let minReadySeconds: Int64
     let start: Int64
@@ -141,9 +146,10 @@ extension StatefulSetPlan {
     let pods: [(ordinal: Int64, pod: PodView)]
     var plan = StatefulSetPlan()
 
-    init(_ set: AnyObjectView, _ pods: [PodView], _ update: String, _ now: Timestamp) {
+    init(_ set: AnyObjectView, _ pods: [PodView], _ update: String, _ version: KubernetesVersion, _ now: Timestamp) {
       self.set = set
       self.update = update
+      self.version = version
       self.now = now
       let known = set.object["status"]["currentRevision"].string ?? ""
       current = known.isEmpty ? update : known
@@ -153,6 +159,8 @@ extension StatefulSetPlan {
       self.pods = pods.compactMap { pod in
         StatefulSetPlan.ordinal(of: pod.name, in: set.name).map { ($0, pod) }
       }.sorted { $0.ordinal < $1.ordinal }
+      plan.maxUnavailable = maxUnavailable
+      plan.unavailable = replicas - Int64(self.pods.count { isWanted($0.ordinal) && isAvailable($0.pod) })
     }
 
     private var isOrdered: Bool { self.set.object["spec"]["podManagementPolicy"] != "Parallel" }
@@ -174,10 +182,15 @@ extension StatefulSetPlan {
       self.set.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"].integer ?? 0
     }
 
+    /// Whether an update replaces an old pod that is unavailable at once, which costs no availability.
+    private var replacesUnavailable: Bool { !isOrdered && version.has(.maxUnavailableStatefulSet) }
+
     /// How many of the first ordinals are recreated with the old template. A strategy without `rollingUpdate` has no
     /// partition, and goes by how far the update has come.
     private var heldBack: Int64 {
       if isOnDelete { return 0 }
+      // An old pod is unavailable while it starts, so the update would delete it again and again.
+      if replacesUnavailable { return partition }
       return set.object["spec"]["updateStrategy"]["rollingUpdate"].isNull
         ? set.object["status"]["currentReplicas"].integer ?? 0 : partition
     }
@@ -255,9 +268,8 @@ extension StatefulSetPlan {
 
     /// Replaces pods of the old template: one, or as many as may be missing.
     private mutating func roll() {
-      if maxUnavailable > 1 { return rollSeveral() }
-      for (ordinal, pod) in pods.reversed() where isWanted(ordinal) && ordinal >= start + partition
-      {
+      if maxUnavailable > 1 || version.has(.maxUnavailableStatefulSet) { return rollSeveral() }
+      for (ordinal, pod) in pods.reversed() where isWanted(ordinal) && ordinal >= start + partition {
         if !hasTemplate(pod, update), !pod.isBeingDeleted {
           plan.delete.append(pod.name)
           return
@@ -269,14 +281,15 @@ extension StatefulSetPlan {
 
     private mutating func rollSeveral() {
       let wanted = pods.filter { isWanted($0.ordinal) }
-      var room = maxUnavailable - replicas
-      for (_, pod) in wanted {
-        if isAvailable(pod) { room += 1 } else { noteWait(pod) }
-      }
-      let old = wanted.reversed().filter { ordinal, pod in
+      for (_, pod) in wanted where !isAvailable(pod) { noteWait(pod) }
+      var old = wanted.reversed().filter { ordinal, pod in
         ordinal >= start + partition && !hasTemplate(pod, update) && !pod.isBeingDeleted
       }
-      plan.delete += old.prefix(Int(max(0, room))).map(\.pod.name)
+      if replacesUnavailable {
+        plan.delete += old.filter { !isAvailable($0.pod) }.map(\.pod.name)
+        old.removeAll { !isAvailable($0.pod) }
+      }
+      plan.delete += old.prefix(Int(max(0, maxUnavailable - plan.unavailable))).map(\.pod.name)
     }
 
     mutating func writeStatus() {
@@ -286,7 +299,8 @@ extension StatefulSetPlan {
       var currentCount: Int = staying.count { hasTemplate($0.pod, current) }
       var currentName = current
       let isComplete =
-        !isOnDelete && Int64(updated) == replicas && Int64(ready.count) == replicas
+        (!isOnDelete || version.has(.onDeleteCurrentRevision)) && Int64(updated) == replicas
+        && Int64(ready.count) == replicas
         && pods.count == updated
       if isComplete {
         currentName = update
