@@ -89,7 +89,17 @@ struct NodeLifecycleController: Sendable {
       return try await removeLease(of: key.name, context)
     }
     let node = NodeView(object)
-    let isSilent: Bool = heard.assess(node)
+    let lease: Value? = context.informer(.leases).get(namespace: leaseNamespace, name: key.name)
+    var isSilent: Bool = heard.assess(node)
+    // The cache of Leases may have stalled, and a node must not lose its pods for that.
+    if isSilent, node.condition("Ready")?["status"] != "Unknown",
+      context.client.servedVersion.has(.nodeControllerLeaseCircuitBreaker),
+      let live: Value = try await context.client.find(.leases, namespace: leaseNamespace, name: key.name),
+      heard.isNews(live["spec"]["renewTime"], of: key.name, cached: lease?["spec"]["renewTime"])
+    {
+      heard.note(key.name)
+      isSilent = heard.assess(node)
+    }
     func decide(_ eviction: NodeHealthPlan.Eviction) -> NodeHealthPlan {
       .decide(node, isSilent: isSilent, eviction: eviction, now: .now)
     }
@@ -160,6 +170,8 @@ struct NodeLifecycleController: Sendable {
 private final class Heartbeats: Sendable {
   private let clock: ObservedClock
   private let last = Mutex<[String: Duration]>([:])
+  /// The `renewTime` that was last read from the API server, for the nodes that have seemed silent.
+  private let renewals: Mutex<[String: Value]> = Mutex([:])
   private let monitoring: NodeMonitoring
   let zones: Mutex<ZoneHealth>
 
@@ -182,6 +194,12 @@ private final class Heartbeats: Sendable {
 
   func note(_ node: String) { last.withLock { $0[node] = clock.elapsed() } }
 
+  /// Whether a renewal is one that neither the cache nor an earlier read has shown. Each counts once, so a dead node is
+  /// noticed even if the cache never catches up.
+  func isNews(_ renewal: Value, of node: String, cached: Value?) -> Bool {
+    renewals.withLock { $0.updateValue(renewal, forKey: node) } != renewal && cached != renewal
+  }
+
   /// A node that was never heard of is given the whole time from now on.
   func silence(of node: String) -> Duration {
     last.withLock { last in
@@ -195,6 +213,7 @@ private final class Heartbeats: Sendable {
 
   func forget(_ node: String) {
     last.withLock { $0[node] = nil }
+    renewals.withLock { $0[node] = nil }
     zones.withLock { $0.forget(node) }
   }
 }

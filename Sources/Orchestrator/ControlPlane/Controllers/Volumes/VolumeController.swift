@@ -12,6 +12,7 @@ struct VolumeController: Sendable {
   private let context: ControllerContext
   private let claims: Reconciler<ObjectKey>
   private let volumes: Reconciler<ObjectKey>
+  private let usage: ClaimUsageController
 
   /// How often it is said again what a claim waits for: events are gone after an hour, and nobody may ever answer.
   private static let reminder = Duration.seconds(900)
@@ -27,6 +28,7 @@ struct VolumeController: Sendable {
 
   init(_ context: ControllerContext, archiveRetention: String? = nil) {
     self.context = context
+    usage = ClaimUsageController(context)
     let claims = WorkQueue<ObjectKey>()
     let volumes = WorkQueue<ObjectKey>()
     self.claims = Reconciler(name: "persistentvolumeclaim", queue: claims, workers: 2, log: context.log) {
@@ -85,6 +87,7 @@ struct VolumeController: Sendable {
     await withTaskGroup(of: Void.self) { group in
       group.addTask { await claims.run() }
       group.addTask { await volumes.run() }
+      group.addTask { await usage.run() }
       group.addTask { await remind() }
     }
   }

@@ -536,6 +536,14 @@ extension StandardRoles {
     system:kubelet-api-admin
       * core nodes/statusz
     """,
+    .nodeControllerLeaseCircuitBreaker: """
+    system:controller:node-controller
+      read coordination. leases
+    """,
+    .persistentVolumeClaimUnusedSinceTime: """
+    system:controller:pvc-protection-controller
+      update core persistentvolumeclaims/status
+    """,
     .draExtendedResource: """
     system:kube-scheduler
       create,delete resource. resourceclaims
