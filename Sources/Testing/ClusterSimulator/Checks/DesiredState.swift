@@ -56,6 +56,8 @@ struct DesiredState {
       return status["used"]["pods"].string == String(state.largePodCount) ? nil : "has a wrong count"
     case "ServiceCIDR": return object.finalizers.isEmpty ? "has no finalizer" : nil
     case "ClusterRoleBinding", "PodCertificateRequest": return TrustObjects.difference(of: object, kind, in: state)
+    case "HorizontalPodAutoscaler": return Autoscaling.difference(of: object, state)
+    case "PersistentVolumeClaim": return ClaimUsageRules.difference(of: object, state)
     case "PersistentVolume": return object.isDiscardable ? "is not reclaimed" : nil
     case "VolumeAttachment":
       let isNeeded: Bool = state.all("PersistentVolumeClaim").contains { claim in
@@ -78,6 +80,11 @@ struct DesiredState {
     let old: [PodView] = pods.filter { !$0.hasTemplate(of: spec) }
     if spec["updateStrategy"]["type"] != "OnDelete", !old.allSatisfy({ StatefulSetRules.isBelowPartition($0, spec) }) {
       return "has pods of an old template"
+    }
+    if kind == "StatefulSet", old.isEmpty, state.newestSince != nil,
+      status["currentRevision"] != status["updateRevision"]
+    {
+      return "does not report its update as complete"
     }
     if sets.count - 1 > spec["revisionHistoryLimit"].int ?? 0 { return "keeps too many ReplicaSets" }
     var counts: [String: Int] =

@@ -30,7 +30,10 @@ struct ReasonChecker {
     case "Pod": checkPod(past)
     case "Job": JobRules(past: past, job: object.uid).checkEnd()
     case "ReplicaSet": DeploymentRules(past: past).checkGrowth()
-    case "Deployment": RolloutVerdictRules(past: past).check()
+    case "Deployment":
+      RolloutVerdictRules(past: past).check()
+      Autoscaling.check(write, state, story)
+    case "PersistentVolumeClaim": ClaimUsageRules.check(past)
     case "Node":
       story.check(
         !past.isExact || story.troubledMachines.contains(object.name) || write.isCreation

@@ -59,6 +59,7 @@ final class Cluster: @unchecked Sendable {
   /// Starts the control plane, with the API servers' keys in `directory`.
   init(directory: String, emulatedVersion: KubernetesVersion?) throws {
     self.emulatedVersion = emulatedVersion
+    if emulatedVersion == nil { state.newestSince = .zero }
     store.onCommit = { [self] changes, request in
       for write in changes.compactMap({ state.apply($0, for: request) }) {
         story.note(write)
@@ -74,7 +75,9 @@ final class Cluster: @unchecked Sendable {
         var configuration: KubeAPIServer.Configuration = configuration
         (configuration.emulatedVersion, configuration.machineName) = (self.emulatedVersion, machine.name)
         let server = try KubeAPIServer(configuration, store: StoreConnection(to: store, on: network), logger: story.log)
-        network.listen(server.handle)
+        network.listen { [state] request in
+          if let answer = Autoscaling.answer(request, state) { answer } else { await server.handle(request) }
+        }
         await server.runWithoutPort()
       }
       addSupervisor(on: machine)
@@ -103,6 +106,7 @@ final class Cluster: @unchecked Sendable {
   }
 
   func raiseVersion() {
+    state.newestSince = world.uptime
     startOutside("operator") { [story] client in
       while (try? await client.post("\(VersionEndpoint.path)?to=\(KubernetesVersion.newest)")) == nil {
         try await world.sleep(for: .seconds(1))

@@ -26,7 +26,8 @@ extension User {
   func useStatefulSet() async throws {
     func retention() -> Value { ["whenScaled": pick("Retain", "Delete"), "whenDeleted": pick("Retain", "Delete")] }
     let rolling: Value = [
-      "type": "RollingUpdate", "rollingUpdate": ["partition": pick(0, 0, 1, 2), "maxUnavailable": pick(1, 1, 2)],
+      "type": "RollingUpdate",
+      "rollingUpdate": ["partition": pick(0, 0, 1, 2), "maxUnavailable": pick(1, 1, 1, 2, "70%")],
     ]
     let fields: Value = [
       "replicas": pick(2, 3), "podManagementPolicy": pick("Parallel", "OrderedReady"), "minReadySeconds": pick(0, 0, 8),

@@ -7,8 +7,7 @@ import SimulatedMachines
 struct User {
   enum Activity: CaseIterable {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
-    case trustBundles, certificateRequest
-    case migration
+    case trustBundles, certificateRequest, migration, autoscaler
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
     case harmfulDaemon, statefulSetMistake, preemption, pinnedPods, serviceRange
 
@@ -30,6 +29,7 @@ struct User {
     switch activity {
     case .deployment: try await useDeployment()
     case .replace: try await replaceDeployment()
+    case .autoscaler: try await useAutoscaler()
     case .statefulSet: try await useStatefulSet()
     case .daemonSet: try await useDaemonSet()
     case .harmfulDaemon: try await releaseHarmfulDaemon()

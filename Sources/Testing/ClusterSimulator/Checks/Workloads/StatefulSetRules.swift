@@ -40,6 +40,7 @@ struct StatefulSetRules: WorkloadRules {
       func isOld(_ pod: PodView) -> Bool { pod.labels["controller-revision-hash"] == set.status["currentRevision"] }
       let isReached: Bool =
         Self.ordinal(pod) >= Self.ordinals(spec).lowerBound + pods.count { $0.isServing && isOld($0) }
+      if !isOrdered(spec), past.state.newestSince != nil, pod.hasTemplate(of: spec) { return true }
       return isOld(pod) || pod.hasTemplate(of: spec) && (isReached || !past.isExact)
     }
   }
@@ -60,18 +61,19 @@ struct StatefulSetRules: WorkloadRules {
     if pod.isFinished { return true }
     let (number, missing) = (Self.ordinal(pod), unavailable(spec, pods))
     let successors: [PodView] = pods.filter { Self.ordinal($0) > number }
-    if isOrdered(spec), !missing.isEmpty, spec["updateStrategy"]["rollingUpdate"]["maxUnavailable"].int ?? 1 == 1 {
-      return false
-    }
+    let limit: Value = spec["updateStrategy"]["rollingUpdate"]["maxUnavailable"]
+    let most: Int = max(1, limit.int ?? Self.ordinals(spec).count * (Int(limit.string?.dropLast() ?? "") ?? 0) / 100)
+    if isOrdered(spec), !missing.isEmpty, most == 1 { return false }
     // Scaling down goes from the highest ordinal, and each pod is gone before the next.
     guard Self.ordinals(spec).contains(number) else {
       return !isOrdered(spec) || successors.allSatisfy { Self.ordinals(spec).contains(Self.ordinal($0)) }
     }
     guard spec["updateStrategy"]["type"] != "OnDelete", !Self.isBelowPartition(pod, spec), !pod.hasTemplate(of: spec)
     else { return false }
-    if let most: Int = spec["updateStrategy"]["rollingUpdate"]["maxUnavailable"].int, most > 1 {
-      return missing.count < most
-    }
+    // Since 1.37 a parallel update replaces unavailable pods at once, and a limit of one also counts the lower ordinals.
+    if past.state.newestSince != nil, !isOrdered(spec), past.mayBeUnavailable(pod, spec) { return true }
+    if most > 1 { return missing.count < most }
+    if past.state.newestSince == .zero, !missing.isEmpty { return false }
     // An update also starts at the highest ordinal, and each new pod is available before the next old one is deleted.
     return !missing.contains { $0 > number }
       && successors.allSatisfy { $0.hasTemplate(of: spec) || !Self.ordinals(spec).contains(Self.ordinal($0)) }
