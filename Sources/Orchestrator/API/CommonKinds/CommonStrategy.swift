@@ -11,6 +11,7 @@ package enum CommonStrategy {
   package static let daemonSet: any ResourceStrategy = DaemonSetStrategy()
   package static let deployment: any ResourceStrategy = DeploymentStrategy()
   package static let deviceClass: any ResourceStrategy = DeviceClassStrategy()
+  package static let deviceTaintRule: any ResourceStrategy = DeviceTaintRuleStrategy()
   package static let endpointSlice: any ResourceStrategy = EndpointSliceStrategy()
   package static let endpoints: any ResourceStrategy = EndpointsStrategy()
   package static let event: any ResourceStrategy = EventStrategy()

@@ -47,16 +47,29 @@ extension PodValidation {
     guard let least: Quantity = rule["min"].quantity else {
       return errors.append(.required(path.child("min"), "required when validRange is defined"))
     }
+    let isStrict: Bool = version.has(.capacityRangeValidation)
     expect(least <= capacity, least, path.child("min"), "min \(excess)")
-    expect(least <= standard, standard, path.child("min"), "default is less than min: \(least)")
+    expect(least <= standard, standard, path.child(isStrict ? "default" : "min"), "default is less than min: \(least)")
     let most: Quantity? = rule["max"].quantity
     if let most {
       expect(most <= capacity, most, path.child("max"), "max \(excess)")
       expect(least <= most, least, path.child("max"), "min is larger than max: \(most)")
-      expect(standard <= most, standard, path.child("max"), "default is more than max: \(most)")
+      expect(standard <= most, standard, path.child(isStrict ? "default" : "max"), "default is more than max: \(most)")
     }
     guard let step: Quantity = rule["step"].quantity else { return }
+    if isStrict, step <= .zero { return expect(false, step, path.child("step"), "must be greater than zero") }
     expect(least + step <= capacity, step, path.child("step"), "one step \(least + step) \(excess)")
+    if isStrict {
+      // The multiples are computed in 64 bits.
+      let amounts: KeyValuePairs<String, Quantity?> = ["default": standard, "min": least, "max": most, "step": step]
+      var areInRange: Bool = true
+      for case (let name, let amount?) in amounts where amount.isNegative || amount > Quantity(Int64.max) {
+        let bound: String = amount.isNegative ? "be greater than or equal to 0" : "not be larger than \(Int64.max)"
+        expect(false, amount, path.child(name), "must \(bound)")
+        areInRange = false
+      }
+      guard areInRange else { return }
+    }
     for amount in [standard, most ?? least] {
       expect(
         (amount.value &- least.value).isMultiple(of: step.value), amount, path.child("step"),

@@ -2,7 +2,8 @@ import KubeAPI
 import KubeSchema
 
 /// The devices that a driver offers. Source: Kubernetes, "Dynamic Resource Allocation".
-struct ResourceSliceStrategy: ResourceStrategy {
+struct ResourceSliceStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let answersDeletedObject = true
 
@@ -21,7 +22,7 @@ struct ResourceSliceStrategy: ResourceStrategy {
   }
 
   func validate(_ slice: Value) -> [FieldError] {
-    var validation = PodValidation()
+    var validation = PodValidation(version: version)
     let (spec, path) = (slice["spec"], FieldPath("spec"))
     validation.errors += StorageDriver.problems(ofName: spec["driver"], path.child("driver"))
     let (pool, place) = (spec["pool"], path.child("pool"))
@@ -97,12 +98,16 @@ extension PodValidation {
     }
   }
 
+  mutating func validate(deviceTaint taint: Value, _ path: FieldPath) {
+    check(taint["key"], path.child("key"), rule: Names.qualifiedNameProblems)
+    named(taint["value"], path.child("value"), rule: Names.labelValueProblems)
+    supported(taint["effect"], Self.deviceEffects, path.child("effect"), isRequired: true)
+  }
+
   fileprivate mutating func validate(device: Value, _ path: FieldPath) {
     check(device["name"], path.child("name"), rule: TextRule.label)
     for (taint, path) in items(device["taints"], path.child("taints"), limit: DeviceLimits.taints) {
-      check(taint["key"], path.child("key"), rule: Names.qualifiedNameProblems)
-      named(taint["value"], path.child("value"), rule: Names.labelValueProblems)
-      supported(taint["effect"], Self.deviceEffects, path.child("effect"), isRequired: true)
+      validate(deviceTaint: taint, path)
     }
     validate(
       counterSets: device["consumesCounters"], key: "counterSet", limit: DeviceLimits.consumedCounterSets,

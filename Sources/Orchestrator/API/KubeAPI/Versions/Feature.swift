@@ -96,6 +96,14 @@ public struct Feature: Sendable {
   public static let pullSecretWarningAfterFailure: Feature = Feature(since: .v137)
   public static let sidecarStorageLimits: Feature = Feature(since: .v137)
   public static let decimalStorageCapacity: Feature = Feature(since: .v137)
+  public static let effectiveDefaultStorageClassMark: Feature = Feature(since: .v137)
+  public static let preemptionPlacementMessage: Feature = Feature(since: .v137)
+  public static let podStatusKeepsClaims: Feature = Feature(since: .v137)
+  public static let evictionForbiddenCauses: Feature = Feature(since: .v137)
+  public static let bindingValidation: Feature = Feature(since: .v137)
+  public static let capacityRangeValidation: Feature = Feature(since: .v137)
+  public static let templateImageReferenceValidation: Feature = Feature(since: .v137)
+  public static let sysAdminEscalationRatcheting: Feature = Feature(since: .v137)
   public static let tcpTuningSafeSysctls: Feature = Feature(since: .v137)
 }
 

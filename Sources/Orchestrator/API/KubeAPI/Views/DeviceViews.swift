@@ -67,6 +67,22 @@ public struct ResourceSliceView: ObjectView {
   }
 }
 
+/// A taint that an administrator puts on devices, besides those that their driver publishes.
+public struct DeviceTaintRuleView: ObjectView {
+  public let object: Value
+  public init(_ object: Value) { self.object = object }
+
+  public var taint: Value { object["spec"]["taint"] }
+  public var selector: Value { object["spec"]["deviceSelector"] }
+
+  /// An empty selector selects every device, and an absent one selects none.
+  public func selects(_ id: DeviceID) -> Bool {
+    let selector: Value = selector
+    return !selector.isNull && selector["device"].string ?? id.device == id.device
+      && selector["pool"].string ?? id.pool == id.pool && selector["driver"].string ?? id.driver == id.driver
+  }
+}
+
 public struct DeviceClassView: ObjectView {
   public let object: Value
   public init(_ object: Value) { self.object = object }
@@ -124,11 +140,11 @@ extension PodView {
 }
 
 extension Taint {
-  /// The taints of a slice's device that keep a request from it. `None` and unknown effects only inform.
+  /// The taints of a device that keep a request from it. `None` and unknown effects only inform.
   ///
   /// - Parameter request: an exact request, a subrequest, or an allocation result, which repeats their tolerations.
-  public static func untolerated(ofDevice device: Value, by request: Value) -> [Value] {
-    device["taints"].elements.filter { taint in
+  public static func untolerated(ofDevice taints: [Value], by request: Value) -> [Value] {
+    taints.filter { taint in
       (taint["effect"] == "NoSchedule" || taint["effect"] == "NoExecute")
         && !request["tolerations"].elements.contains { isTolerated(taint, by: $0) }
     }

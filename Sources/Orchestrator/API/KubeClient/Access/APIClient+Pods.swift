@@ -3,7 +3,8 @@ import KubeAPI
 /// The writes to pods that scheduler and controllers have in common.
 extension APIClient {
   /// Merges fields and conditions into the status of this pod, and of no other that has taken its name.
-  public func patchStatus(of pod: PodView, _ status: Value) async throws {
+  @discardableResult
+  public func patchStatus(of pod: PodView, _ status: Value) async throws -> Value {
     try await patch(
       .pods, namespace: pod.namespace, name: pod.name, .strategicMerge,
       ["metadata": ["uid": Value(pod.uid)], "status": status], subresource: "status")

@@ -48,6 +48,7 @@ public struct ResourceType: Sendable, Hashable {
   public static let resourceClaimTemplates: ResourceType = resource("ResourceClaimTemplate", "resourceclaimtemplates")
   public static let resourceSlices: ResourceType = resource("ResourceSlice", "resourceslices", namespaced: false)
   public static let deviceClasses: ResourceType = resource("DeviceClass", "deviceclasses", namespaced: false)
+  public static let deviceTaintRules: ResourceType = resource("DeviceTaintRule", "devicetaintrules", namespaced: false)
   public static let pods = core("Pod", "pods")
   public static let nodes = core("Node", "nodes", namespaced: false)
   public static let namespaces = core("Namespace", "namespaces", namespaced: false)

@@ -134,6 +134,18 @@ extension TablePrinter {
     ]
   }
 
+  static let deviceTaintRule: TablePrinter = TablePrinter(columns: [
+    .name, Column("Key", description: "The taint's key."), Column("Value", description: "The taint's value."),
+    Column("Effect", description: "What the taint does to claims that don't tolerate it."),
+    Column("TimeAdded", description: "Time since the taint was added, or got its effect."), .age,
+  ]) { object, now in
+    let taint: Value = DeviceTaintRuleView(object).taint
+    return [
+      Cell.name(object), Cell.text(taint["key"]), Cell.text(taint["value"]), Cell.text(taint["effect"]),
+      taint.has("timeAdded") ? Cell.since(taint["timeAdded"], now) : "", Cell.age(object, now),
+    ]
+  }
+
   static let resourceSlice = TablePrinter(columns: [
     .name, Column("Node", description: "The node that has the devices."),
     Column("Driver", description: "The driver that offers the devices."),

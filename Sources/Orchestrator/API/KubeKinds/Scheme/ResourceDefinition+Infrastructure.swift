@@ -1,4 +1,5 @@
 import CommonKinds
+import KubeAPI
 import KubeSchema
 
 // What the cluster itself is told: how volumes get to nodes, how nodes run containers, which requests go first.
@@ -44,6 +45,10 @@ extension ResourceDefinition {
       kind: kind(deviceGroup, "DeviceClass"), plural: "deviceclasses", isNamespaced: false,
       schema: schema("resource.v1.DeviceClass"), printer: .nameAndAge, strategy: CommonStrategy.deviceClass),
     ResourceDefinition(
+      kind: kind(deviceGroup, "DeviceTaintRule"), plural: "devicetaintrules", isNamespaced: false,
+      subresources: [status(kind(deviceGroup, "DeviceTaintRule"))], schema: schema("resource.v1.DeviceTaintRule"),
+      printer: .deviceTaintRule, strategy: CommonStrategy.deviceTaintRule),
+    ResourceDefinition(
       kind: kind(deviceGroup, "ResourceClaim"), plural: "resourceclaims", isNamespaced: true,
       subresources: [status(kind(deviceGroup, "ResourceClaim"))], schema: schema("resource.v1.ResourceClaim"),
       printer: .resourceClaim, strategy: CommonStrategy.resourceClaim),
@@ -54,7 +59,10 @@ extension ResourceDefinition {
     ResourceDefinition(
       kind: kind(deviceGroup, "ResourceSlice"), plural: "resourceslices", isNamespaced: false,
       schema: schema("resource.v1.ResourceSlice"),
-      selectableFields: [SelectableField("spec.nodeName"), SelectableField("spec.driver")], printer: .resourceSlice,
+      selectableFields: [
+        SelectableField("spec.nodeName"), SelectableField("spec.driver"),
+        SelectableField("spec.pool.name", feature: .resourceSlicePoolSelector),
+      ], printer: .resourceSlice,
       strategy: CommonStrategy.resourceSlice),
   ]
 

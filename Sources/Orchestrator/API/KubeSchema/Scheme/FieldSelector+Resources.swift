@@ -32,7 +32,7 @@ extension ResourceDefinition {
     switch name {
     case "metadata.name": ResourceDefinition.nameField
     case "metadata.namespace": ResourceDefinition.namespaceField
-    default: selectableFields.first { $0.name == name }
+    default: selectableFields.first { $0.name == name && $0.feature.map(version.has) != false }
     }
   }
 }

@@ -180,16 +180,18 @@ public struct Subresource: Sendable {
 /// A field that a field selector may name.
 public struct SelectableField: Sendable {
   public let name: String
+  /// Versions before this feature refuse the selector. They still index the field, so that a raise needs no new cache.
+  let feature: Feature?
   private let read: @Sendable (Value) -> String
 
   public init(_ name: String, read: @escaping @Sendable (Value) -> String) {
-    self.name = name
+    (self.name, feature) = (name, nil)
     self.read = read
   }
 
   /// The field at the path that the name spells.
-  public init(_ name: String, default: String = "") {
-    self.name = name
+  public init(_ name: String, default: String = "", feature: Feature? = nil) {
+    (self.name, self.feature) = (name, feature)
     let path = name.split(separator: ".").map(String.init)
     read = { object in
       switch object.find(path: path) {

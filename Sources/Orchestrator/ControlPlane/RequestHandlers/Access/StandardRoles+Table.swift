@@ -562,5 +562,12 @@ extension StandardRoles {
       read resource. deviceclasses,resourceclaims,resourceslices
       events
     """,
+    .draDeviceTaintRules: """
+    system:kube-scheduler
+      read resource. devicetaintrules
+    system:controller:device-taint-eviction-controller
+      read resource. devicetaintrules
+      patch,update resource. devicetaintrules/status
+    """,
   ]
 }
