@@ -117,6 +117,16 @@ import Testing
     #expect(schedule(high, &core)?.nominee == nil)
   }
 
+  @Test(arguments: [KubernetesVersion.v136, .v137])
+  func `from 1.37, a preemptor's message names its node`(version: KubernetesVersion) {
+    var core = fullCore("n")
+    let decision = core.decide(pod("high", priority: 1), version: version, reports: true, now: now)
+    var message: String = ""
+    if case .unschedulable(let report?) = decision { message = report.message }
+    let placement: String = ". preemption: found a potential placement for pod on node n, preempting 1 victims"
+    #expect(message.hasPrefix("0/1 nodes") && message.hasSuffix(placement) == (version == .v137))
+  }
+
   @Test func `an adopted nomination holds until its node is no use, and a terminating pod isn't preempted again`() {
     var core = fullCore("a", "b")
     var (victim, high) = (pod("b").object, pod("high", priority: 1).object)

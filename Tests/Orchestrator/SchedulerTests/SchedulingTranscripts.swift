@@ -29,6 +29,7 @@ import Testing
 ///   kinds of CSI under their plurals.
 /// - `class NAME`, `slice NAME node=NODE pool=POOL generation=1 of=1 devices=COUNT` and `claim NAME` take a spec as YAML.
 ///   A pod uses them by `claim=NAME`. `written POD` carries out and prints its plan; `free CLAIM` deallocates.
+///   `rule NAME` takes the spec of a DeviceTaintRule; with `deleted` it removes the rule.
 /// - `finish NAME` takes a pod away; `show` prints what each node carries.
 @Suite("Scheduling")
 struct SchedulingTranscripts {
@@ -89,7 +90,7 @@ private struct World {
       for type in StorageCatalog.types where lists[type] == nil { lists[type] = input[type.plural].elements }
       snapshot.storage.catalog = StorageCatalog(lists)
       return ""
-    case "class", "slice", "claim", "free", "written": return try performOnDevices(command, name)
+    case "class", "slice", "rule", "claim", "free", "written": return try performOnDevices(command, name)
     case "finish":
       inventory.assume(nil, for: PodView(["metadata": ["uid": Value(name)]]))
       snapshot.remove(pod: name)
@@ -154,6 +155,9 @@ private struct World {
       }
       object["spec"] = spec
       inventory.update(.resourceSlices, object, isDeleted: command.has("deleted"))
+    case "rule":
+      object["spec"] = spec
+      inventory.update(.deviceTaintRules, object, isDeleted: command.has("deleted"))
     case "claim":
       object["spec"]["devices"] = spec
       inventory.update(.resourceClaims, object)

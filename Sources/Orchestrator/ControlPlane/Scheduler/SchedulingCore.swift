@@ -36,7 +36,7 @@ struct SchedulingCore {
     let result: ScheduleResult
     let message: String
     let needs: PodNeeds
-    /// Set once a search has found no victims.
+    /// The outcome of the search for victims. A failure is shared only if the search has found none.
     var preemptionMessage: String?
   }
 
@@ -212,6 +212,11 @@ struct SchedulingCore {
       } else {
         preemption = Preemption.decide(pod, snapshot, among: nodes, budgets: budgets)
         nominee = preemption?.node
+        if let preemption, snapshot.version.has(.preemptionPlacementMessage) {
+          failure.preemptionMessage =
+            "preemption: found a potential placement for pod on node \(preemption.node), "
+            + "preempting \(preemption.victims.count) victims"
+        }
         // A pod that is terminating anyway must not be marked as disrupted, which a Job's failure policy would read.
         preemption?.victims.removeAll { $0.isBeingDeleted || evicted.contains($0.uid) }
         if preemption == nil {

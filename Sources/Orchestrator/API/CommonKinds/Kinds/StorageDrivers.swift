@@ -56,7 +56,8 @@ extension PodValidation {
 }
 
 /// What a driver can, and what it wants to be told.
-struct CSIDriverStrategy: ResourceStrategy {
+struct CSIDriverStrategy: VersionedStrategy {
+  var version: KubernetesVersion = .oldest
   let hasGeneration = true
   let allowsUnconditionalUpdate = false
   let answersDeletedObject = true
@@ -65,6 +66,10 @@ struct CSIDriverStrategy: ResourceStrategy {
   private static let lifecycles = ["Persistent", "Ephemeral"]
   /// How long a token for the driver lasts, in seconds.
   private static let tokenSeconds: ClosedRange<Int64> = 600...1 << 32
+
+  func applyDefaults(_ driver: inout Value) {
+    if version.has(.volumeLimitScaling) { driver["spec"].setDefault("preventPodSchedulingIfMissing", to: false) }
+  }
 
   /// Its generations begin with the first change.
   func prepareForCreate(_ driver: inout Value) {}

@@ -8,6 +8,9 @@ import Synchronization
 ///
 /// Its informers start with the first pod that may need devices. So other pods never wait for them, and an API server
 /// that lacks or forbids these kinds is not asked.
+///
+/// The DeviceTaintRules are followed once the API server is known to have the kind. The scheduler learns of a raised
+/// version up to ten seconds late, so it asks the server before it writes an allocation that was made without them.
 final class ClaimBinder: Sendable {
   private enum Limits {
     /// How long after a pod's creation a missing claim isn't reported, because the controller is still creating it.
@@ -21,6 +24,9 @@ final class ClaimBinder: Sendable {
     Dictionary(uniqueKeysWithValues: DeviceInventory.types.map { ($0, nil) }))
   private let demand: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) =
     AsyncStream.makeStream()
+  private let ruleDemand: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) =
+    AsyncStream.makeStream()
+  private let followsRules: Atomic<Bool> = Atomic(false)
   private let client: APIClient
   private let log: Logger
 
@@ -33,6 +39,10 @@ final class ClaimBinder: Sendable {
     for await _ in demand.stream {}
     await withDiscardingTaskGroup { group in
       for type in DeviceInventory.types { group.addTask { await self.follow(type, changed) } }
+      group.addTask {
+        for await _ in self.ruleDemand.stream {}
+        await self.follow(.deviceTaintRules, changed)
+      }
       while (try? await Task.pause(for: Limits.settleInterval)) != nil { await settleAbandonedWrites() }
     }
   }
@@ -45,16 +55,35 @@ final class ClaimBinder: Sendable {
       changed()
     }
     await informer.run {
+      if type == .deviceTaintRules { inventory.withLock { $0.hasListedRules = true } }
       unlisted.withLock { $0[type] = nil }
       changed()
     } failed: { error in
-      unlisted.withLock { $0[type]? = DeviceInventory.problem(error) }
+      // A kube-apiserver may have the rules' feature gate off.
+      let isAbsent: Bool = type == .deviceTaintRules && (error as? StatusError)?.code == 404
+      unlisted.withLock { if isAbsent { $0[type] = nil } else { $0[type]? = DeviceInventory.problem(error) } }
     }
+  }
+
+  /// Starts the informer of the DeviceTaintRules, and holds all allocations back until it has an answer.
+  private func awaitRules() {
+    followsRules.store(true, ordering: .relaxed)
+    unlisted.withLock { unlisted in
+      guard unlisted[.deviceTaintRules] == nil, !inventory.withLock({ $0.hasListedRules }) else { return }
+      unlisted.updateValue(nil, forKey: .deviceTaintRules)
+    }
+    ruleDemand.continuation.finish()
+  }
+
+  private func serverHasRules() async throws -> Bool {
+    let resources: [Value] = try await client.get("/apis/resource.k8s.io/v1")["resources"].elements
+    return resources.contains { $0["name"].string == ResourceType.deviceTaintRules.plural }
   }
 
   /// Starts the informers. False while the first lists or a new pod's claims are on their way.
   func isReady(for pod: PodView) -> Bool {
     demand.continuation.finish()
+    if client.servedVersion.has(.draDeviceTaintRules), !followsRules.load(ordering: .relaxed) { awaitRules() }
     let problems: [String?] = unlisted.withLock { Array($0.values) }
     if problems.contains(nil) { return false }
     let age: Duration = pod.creationTime.map(Timestamp.now.since) ?? Limits.claimGrace
@@ -85,6 +114,10 @@ final class ClaimBinder: Sendable {
       // may have bound the pod already.
       if claim.isBeingDeleted, !claim.isReserved(for: pod) { return false }
       if !claim.isAllocated {
+        if !plan.knowsRules, try await serverHasRules() {
+          awaitRules()
+          return false
+        }
         guard index >= plan.toReserve.count, try await allocate(&claim, planned.allocation, for: pod) else {
           return false
         }
@@ -94,7 +127,12 @@ final class ClaimBinder: Sendable {
       guard claim.isAvailable(on: node) else { return false }
     }
     if !plan.extendedStatus.isNull || pod.extendedResourceClaimName != nil {
-      try await client.patchStatus(of: pod, ["extendedResourceClaimStatus": plan.extendedStatus])
+      let written: Value = try await client.patchStatus(of: pod, ["extendedResourceClaimStatus": plan.extendedStatus])
+      if plan.extendedStatus.isNull, PodView(written).extendedResourceClaimName != nil {
+        // From 1.37 a status keeps this field unless it is sent empty.
+        let empty: Value = ["resourceClaimName": "", "requestMappings": []]
+        try await client.patchStatus(of: pod, ["extendedResourceClaimStatus": empty])
+      }
     }
     return true
   }

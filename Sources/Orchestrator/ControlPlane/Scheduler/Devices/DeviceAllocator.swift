@@ -160,7 +160,7 @@ struct DeviceAllocator {
     if !request.hasAdminAccess, inventory.isHeld(device.id) { return "are in use" }
     if pool.hasRepeatedNames { return "are in a pool that repeats the name of a device or counter set" }
     if !device.object["bindingConditions"].isEmpty { return "have binding conditions, which are not supported" }
-    if let taint: Value = Taint.untolerated(ofDevice: device.object, by: request.object).first {
+    if let taint: Value = Taint.untolerated(ofDevice: inventory.taints(of: device), by: request.object).first {
       return "have the untolerated taint \(taint["key"].string ?? "")"
     }
     return request.constraints.first { device.attribute($0.attribute) == nil }.map {

@@ -33,12 +33,16 @@ struct DeviceInventory: Sendable {
 
   /// Why the inventory is incomplete, so that nothing can be allocated.
   var problem: String?
+  /// Whether the DeviceTaintRules have been listed. They never are while the API server lacks the kind.
+  var hasListedRules: Bool = false
   private(set) var classes: [String: DeviceClassView] = [:]
   private(set) var claims: [ObjectKey: ResourceClaimView] = [:]
   /// By the pod's uid.
   private(set) var plans: [String: DevicePlan] = [:]
   private(set) var openWrites: [ObjectKey: OpenWrite] = [:]
   private var pools: [String: DevicePool] = [:]
+  /// By the name of the selected pool, which is empty for any pool, and then by the rule's name.
+  private var rules: [String: [String: DeviceTaintRuleView]] = [:]
   /// The keys of `pools`, by each of their `nodeNames`.
   private var poolsByNode: [String: Set<String>] = [:]
   /// By the keys of `poolsByNode`.
@@ -60,6 +64,8 @@ struct DeviceInventory: Sendable {
     if type == .deviceClasses {
       classes[key.name] = isDeleted ? nil : DeviceClassView(object)
       forgetAnswers(of: Array(poolsByNode.keys))
+    } else if type == .deviceTaintRules {
+      update(DeviceTaintRuleView(object), isDeleted: isDeleted)
     } else if type == .resourceSlices {
       update(ResourceSliceView(object), isDeleted: isDeleted)
     } else {
@@ -82,6 +88,27 @@ struct DeviceInventory: Sendable {
     for node in pool.nodeNames { poolsByNode[node, default: []].insert(slice.poolID) }
     forgetAnswers(of: pool.nodeNames)
     if !pool.isEmpty { pools[slice.poolID] = pool }
+  }
+
+  private mutating func update(_ rule: DeviceTaintRuleView, isDeleted: Bool) {
+    let pool: String = rule.selector["pool"].string ?? ""
+    if !isDeleted, rules[pool]?[rule.name]?.object["spec"] == rule.object["spec"] { return }
+    if let former: String = rules.first(where: { $0.value[rule.name] != nil })?.key {
+      rules[former]?[rule.name] = nil
+      if rules[former]?.isEmpty == true { rules[former] = nil }
+    }
+    if !isDeleted { rules[pool, default: [:]][rule.name] = rule }
+    forgetAnswers(of: Array(poolsByNode.keys))
+  }
+
+  /// The taints that the device's slice lists, and then those of the rules that select it, by the rules' names.
+  func taints(of device: Device) -> [Value] {
+    let own: [Value] = device.object["taints"].elements
+    if rules.isEmpty { return own }
+    let selecting: [DeviceTaintRuleView] = ["", device.id.pool].flatMap { pool in
+      rules[pool, default: [:]].values.filter { $0.selects(device.id) }
+    }
+    return own + selecting.sorted { $0.name < $1.name }.map(\.taint)
   }
 
   /// The pools that may have devices for a node, in the order of their names.

@@ -10,6 +10,8 @@ struct DevicePlan: Sendable {
   var toReserve: [ResourceClaimView] = []
   /// The pod's `status.extendedResourceClaimStatus`; null if it needs no such claim on the node.
   var extendedStatus: Value = .null
+  /// Whether the plan was made from a list of the DeviceTaintRules.
+  var knowsRules: Bool = false
 }
 
 /// The filter for one pod's ResourceClaims, and for its extended resources that DRA drivers serve.
@@ -58,6 +60,13 @@ public final class DynamicResources: Sendable {
     var inventory: DeviceInventory = DeviceInventory()
     do {
       for type in DeviceInventory.types { for object in try await list(type) { inventory.update(type, object) } }
+      do {
+        for rule in version.has(.draDeviceTaintRules) ? try await list(.deviceTaintRules) : [] {
+          inventory.update(.deviceTaintRules, rule)
+        }
+      } catch let error as StatusError where error.code == 404 {
+        // A kube-apiserver may have the feature gate off.
+      }
     } catch { inventory.problem = DeviceInventory.problem(error) }
     return DynamicResources(pod, inventory, version: version)
   }
@@ -70,6 +79,7 @@ public final class DynamicResources: Sendable {
     }
     if classes.isEmpty, pod.resourceClaims.isEmpty, pod.extendedResourceClaimName == nil { return nil }
     var (allocator, settled): (DeviceAllocator, DevicePlan) = (DeviceAllocator(inventory), DevicePlan())
+    settled.knowsRules = inventory.hasListedRules
     var unallocated: [DeviceAllocator.Wanted] = []
     var obstacle: String?
     do {

@@ -77,7 +77,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     case .volumeRestrictions:
       cycle.pod.disks.contains { disk in node.placed.contains { disk.isTaken(by: $0.view) } }
         ? ["node(s) had no available disk"] : cycle.volumes.isClaimTaken ? [Self.claimTaken] : []
-    case .nodeVolumeLimits: cycle.volumeLimits.isExceeded(on: node) ? ["node(s) exceed max volume count"] : []
+    case .nodeVolumeLimits: cycle.volumeLimits.reason(against: node).map { [$0] } ?? []
     case .volumeBinding: cycle.volumes.reasons(against: cycle.object(slot))
     case .podTopologySpread: cycle.spread.reason(against: slot).map { [$0] } ?? []
     case .interPodAffinity: cycle.podAffinity.reason(against: slot).map { [$0] } ?? []

@@ -1,7 +1,8 @@
 import KubeAPI
 import KubeClient
 
-/// Keeps a node from getting more volumes of a CSI driver than its CSINode allows.
+/// Keeps a node from getting more volumes of a CSI driver than its CSINode allows, or any volume of a driver that it
+/// lacks, if the CSIDriver asks for that.
 ///
 /// A volume counts once, from when a pod with its claim is placed until it is detached.
 /// Source: Kubernetes, "Node-specific Volume Limits".
@@ -14,10 +15,16 @@ struct NodeVolumeLimits {
 
   private let catalog: StorageCatalog
   private var wanted: Set<Volume> = []
+  /// The drivers of `wanted` that set `preventPodSchedulingIfMissing`, sorted.
+  private var requiredDrivers: [String] = []
 
   init(_ pod: PodView, _ catalog: StorageCatalog) {
     self.catalog = catalog
     wanted = Set(volumes(of: pod))
+    if wanted.isEmpty { return }
+    requiredDrivers = Set(wanted.map(\.driver)).sorted().filter {
+      catalog.object(.csiDrivers, $0)["spec"]["preventPodSchedulingIfMissing"] == true
+    }
   }
 
   var filters: Bool { !wanted.isEmpty }
@@ -32,8 +39,18 @@ struct NodeVolumeLimits {
     }
   }
 
+  func reason(against node: NodeInfo) -> String? {
+    for driver in requiredDrivers {
+      let installed: [Value] = catalog.object(.csiNodes, node.name)["spec"]["drivers"].elements
+      if !installed.contains(where: { $0["name"].string == driver }) {
+        return "\(driver) CSI driver is not installed on the node"
+      }
+    }
+    return isExceeded(on: node) ? "node(s) exceed max volume count" : nil
+  }
+
   /// O(pods of the node) where the node limits one of the pod's drivers.
-  func isExceeded(on node: NodeInfo) -> Bool {
+  private func isExceeded(on node: NodeInfo) -> Bool {
     guard filters else { return false }
     return catalog.object(.csiNodes, node.name)["spec"]["drivers"].elements.contains { entry in
       let own = wanted.filter { $0.driver == entry["name"].string }

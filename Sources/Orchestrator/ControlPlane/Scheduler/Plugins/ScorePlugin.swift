@@ -11,6 +11,7 @@ enum ScorePlugin: String, CaseIterable, Sendable {
   case interPodAffinity = "InterPodAffinity"
   case dynamicResources = "DynamicResources"
   case nodeResourcesFit = "NodeResourcesFit"
+  case volumeBinding = "VolumeBinding"
   case balancedAllocation = "NodeResourcesBalancedAllocation"
   case imageLocality = "ImageLocality"
 
@@ -18,7 +19,7 @@ enum ScorePlugin: String, CaseIterable, Sendable {
     switch self {
     case .taintToleration: 3
     case .nodeAffinity, .podTopologySpread, .interPodAffinity, .dynamicResources: 2
-    case .nodeResourcesFit, .balancedAllocation, .imageLocality: 1
+    case .nodeResourcesFit, .volumeBinding, .balancedAllocation, .imageLocality: 1
     }
   }
 
@@ -48,6 +49,10 @@ enum ScorePlugin: String, CaseIterable, Sendable {
     case .nodeResourcesFit:
       let request: ComputeResources = cycle.pod.view.scoredRequests(stated: cycle.pod.compute)
       return slots.map { snapshot.usages[$0].freeShare(with: request) }
+    case .volumeBinding:
+      guard cycle.volumes.scores, snapshot.version.has(.storageCapacityScoring) else { return nil }
+      let scores: [Int64] = slots.map { cycle.volumes.score(of: cycle.object($0)) }
+      return scores.min() == scores.max() ? nil : scores
     case .balancedAllocation:
       // Pods without requests change no balance, so they would all prefer the same node.
       guard case let request = cycle.pod.compute, request != .zero else { return nil }

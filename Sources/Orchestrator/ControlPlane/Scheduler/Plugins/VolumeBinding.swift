@@ -160,6 +160,32 @@ struct VolumeBinding {
     return (picks, nil)
   }
 
+  /// Whether any claim has yet to find its volume.
+  var scores: Bool { !choices.isEmpty }
+
+  /// The percentage of a node's storage that the pod's claims leave free, averaged over their classes. That storage is
+  /// the existing volumes that the claims get; if they get none, it is the capacity that their drivers publish.
+  func score(of node: NodeView) -> Int64 {
+    let picks: [String: String] = picks(at: node).volumes
+    var classes: [String: (requested: Quantity, capacity: Quantity)] = [:]
+    for choice in choices {
+      var sums: (requested: Quantity, capacity: Quantity) = classes[choice.className] ?? (.zero, .zero)
+      if let volume: VolumeView = picks[choice.name].flatMap({ choice.reserved ?? free.volume(named: $0) }) {
+        sums.capacity += volume.capacity
+      } else if picks.isEmpty, let capacity: Quantity = choice.provisioning.capacity(at: node) {
+        sums.capacity = capacity
+      } else {
+        continue
+      }
+      classes[choice.className] = (sums.requested + choice.claim.size, sums.capacity)
+    }
+    let total: Int = classes.values.reduce(0) { total, sums in
+      let (requested, capacity): (Int128, Int128) = (Int128(sums.requested.value), Int128(sums.capacity.value))
+      return total + (0 <= requested && requested < capacity ? 100 - Int(100 * requested / capacity) : 0)
+    }
+    return classes.isEmpty ? 0 : Int64((2 * total + classes.count) / (2 * classes.count))
+  }
+
   /// Those of the volumes that the pod has got.
   var nodeAffinities: [Value] { own.map { $0.object["spec"]["nodeAffinity"]["required"] } }
 

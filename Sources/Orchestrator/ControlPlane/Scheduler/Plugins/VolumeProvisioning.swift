@@ -9,7 +9,7 @@ struct VolumeProvisioning {
 
   private let storageClass: StorageClassView
   /// The topology segments that have room for the claim; nil where the driver doesn't publish its capacity.
-  private var segments: [LabelSelector]?
+  private var segments: [(nodes: LabelSelector, capacity: Quantity)]?
 
   init(_ claim: VolumeClaimView, _ storageClass: StorageClassView, _ catalog: StorageCatalog) {
     self.storageClass = storageClass
@@ -18,8 +18,13 @@ struct VolumeProvisioning {
       guard let room = capacity["maximumVolumeSize"].quantity ?? capacity["capacity"].quantity, room >= claim.size,
         capacity.has("nodeTopology")
       else { return nil }
-      return try? LabelSelector(object: capacity["nodeTopology"])
+      return (try? LabelSelector(object: capacity["nodeTopology"])).map { ($0, capacity["capacity"].quantity ?? room) }
     }
+  }
+
+  /// The free storage of the largest segment that has room for the claim and includes the node.
+  func capacity(at node: NodeView) -> Quantity? {
+    segments?.filter { $0.nodes.matches(node.labels) }.map(\.capacity).max()
   }
 
   func reason(against node: NodeView) -> String? {
@@ -30,6 +35,7 @@ struct VolumeProvisioning {
     guard storageClass.provisioner != StorageClassView.noProvisioner, terms.isEmpty || isAllowed else {
       return Self.noVolumeReason
     }
-    return segments?.contains { $0.matches(node.labels) } == false ? "node(s) did not have enough free storage" : nil
+    return segments?.contains { $0.nodes.matches(node.labels) } == false
+      ? "node(s) did not have enough free storage" : nil
   }
 }
