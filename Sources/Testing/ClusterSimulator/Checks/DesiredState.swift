@@ -37,6 +37,7 @@ struct DesiredState {
     switch kind {
     case "Node": return difference(of: NodeView(object.object))
     case "Pod": return difference(of: PodView(object.object))
+    case "DeviceTaintRule": return DeviceTaintRules(state: state).difference(of: object)
     case "Service": return spec.has("selector") ? difference(ofService: object) : nil
     case "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet": return difference(ofWorkload: object, kind)
     case "Job":

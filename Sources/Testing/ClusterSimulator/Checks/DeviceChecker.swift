@@ -69,6 +69,7 @@ struct DeviceChecker {
       for device in claim.heldDevices where device.pool != "network" { nodes = nodes.filter { $0 == device.pool } }
     }
     let free: Set<String> = Set(state.all("ResourceSlice").map(\.name)).subtracting(allocated.map(\.pool))
+      .subtracting(DeviceTaintRules(state: state).taintedPools)
     return nodes.allSatisfy { free.intersection([$0, "network"]).count < needed }
   }
 }

@@ -34,6 +34,7 @@ struct ReasonChecker {
       RolloutVerdictRules(past: past).check()
       Autoscaling.check(write, state, story)
     case "PersistentVolumeClaim": ClaimUsageRules.check(past)
+    case "ResourceClaim": DeviceTaintRules.checkAllocation(past)
     case "Node":
       story.check(
         !past.isExact || story.troubledMachines.contains(object.name) || write.isCreation
@@ -109,6 +110,7 @@ struct ReasonChecker {
     if past.write.program == .scheduler { return Placement(pod: pod).allowsPreemption(past) }
     guard past.write.program == .controllers else { return false }
     if !pod.nodeName.isEmpty, state.find("Node", named: pod.nodeName) == nil || isDrivenOut(pod, past) { return true }
+    if DeviceTaintRules.allowsEviction(of: pod, past) { return true }
     return Set(past.versions(of: pod.uid).compactMap(\.controllerUID)).contains { owner in
       past.ever(controller: owner) { spec, pods in
         pods.first { $0.uid == pod.uid }.flatMap { rules(of: owner, past)?.allowsDeletion(of: $0, spec, pods) } == true

@@ -10,7 +10,9 @@ extension User {
       var spec: Value = Manifest.podSpec(ends: oneIn(2))
       for name in pick(["own"], ["own"], ["shared"], ["shared", "own"], []) {
         var request: Value = ["deviceClassName": "gpu"]
-        if name == "own" { request["count"] = pick(1, 1, 1, 2) }
+        if name == "own" {
+          (request["count"], request["tolerations"]) = (pick(1, 1, 1, 2), [DeviceTaintRules.toleration])
+        }
         let claim: Value = ["devices": ["requests": [["name": "gpu", "exactly": request]]]]
         if name == "own" {
           let template: Value = Manifest.object("gpu", ["metadata": ["labels": ["app": "gpu"]], "spec": claim])

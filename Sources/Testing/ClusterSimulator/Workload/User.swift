@@ -9,6 +9,7 @@ struct User {
     case deployment, statefulSet, daemonSet, job, cronJob, service, deletePod, evict, drain, taint, resize
     case trustBundles, certificateRequest, migration, autoscaler
     case largePod, claim, owners, oddOwners, journal, namespace, devices, restartRules, placement, replace
+    case deviceTaints
     case harmfulDaemon, statefulSetMistake, preemption, pinnedPods, serviceRange
 
     /// The activities of a run that names none. `replace` only repeats one step of `deployment`, to reach its races.
@@ -73,6 +74,7 @@ struct User {
     case .largePod: try await runLargePods()
     case .claim: try await useClaim()
     case .devices: try await useDevices()
+    case .deviceTaints: try await taintDevices()
     case .restartRules:
       guard state.all("Node").contains(where: { $0.status.has("declaredFeatures") }) else { return }
       try await manage(.deployments, RestartRules.deployment)

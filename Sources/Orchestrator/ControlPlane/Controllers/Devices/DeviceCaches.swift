@@ -14,11 +14,14 @@ struct DeviceCaches: Sendable {
   let claims: Informer
   let templates: Informer
   let slices: Informer
+  /// Empty before 1.37.
+  let rules: Informer
 
   init(_ garbage: GarbageCollector) {
     claims = garbage.informer(.resourceClaims)
     templates = garbage.informer(.resourceClaimTemplates)
     slices = garbage.informer(.resourceSlices)
+    rules = garbage.informer(.deviceTaintRules)
     claims.addIndex(Self.byPod) { object in
       let claim: ResourceClaimView = ResourceClaimView(object)
       return Set((claim.reservedFor.map { $0["uid"].string } + [claim.controllerUID]).compactMap(\.self)).sorted()
@@ -31,6 +34,24 @@ struct DeviceCaches: Sendable {
 
   static func pools(of claim: ResourceClaimView) -> [String] {
     Set(claim.results.map { DeviceID($0) }.map { "\($0.driver)/\($0.pool)" }).sorted()
+  }
+
+  /// The claims that have a device which the rule selects.
+  func claims(selectedBy rule: DeviceTaintRuleView) -> [ResourceClaimView] {
+    let candidates: [Value]
+    if let driver: String = rule.selector["driver"].string, let pool: String = rule.selector["pool"].string {
+      candidates = claims.list(index: Self.byPool, "\(driver)/\(pool)")
+    } else {
+      candidates = claims.list()
+    }
+    return candidates.map(ResourceClaimView.init).filter(rule.selectsDevice)
+  }
+
+  /// The NoExecute rules that select one of the claim's devices.
+  func evictingRules(of claim: ResourceClaimView) -> [DeviceTaintRuleView] {
+    guard claim.isAllocated else { return [] }
+    return rules.unordered().map(DeviceTaintRuleView.init).filter { $0.evicts && $0.selectsDevice(of: claim) }
+      .sorted { $0.name < $1.name }
   }
 
   /// A queue that gets a claim's key whenever the claim changes, or one of its pods is bound, ends or goes.
@@ -57,6 +78,20 @@ extension APIClient {
     if deallocating { change["status"].set("allocation", to: .null) }
     return try await patch(
       .resourceClaims, namespace: claim.namespace, name: claim.name, .merge, change, subresource: "status")
+  }
+}
+
+extension DeviceTaintRuleView {
+  var evicts: Bool { taint["effect"] == "NoExecute" }
+
+  func selectsDevice(of claim: ResourceClaimView) -> Bool { claim.results.contains { selects(DeviceID($0)) } }
+}
+
+extension ResourceClaimView {
+  /// The pods that an eviction for this claim would delete.
+  func runningPods(in pods: Informer) -> [PodView] {
+    reservedFor.compactMap { pods.get(namespace: namespace, name: $0["name"].string ?? "") }.map(PodView.init)
+      .filter { isReserved(for: $0) && !$0.nodeName.isEmpty && !$0.isFinished && !$0.isBeingDeleted }
   }
 }
 
