@@ -19,13 +19,23 @@ struct PodStrategy: VersionedStrategy {
       pod["spec"]["terminationGracePeriodSeconds"] = 1
     }
     PodDefaults.requestsFromLimits(&pod["spec"])
-    if !pod["spec"]["resources"]["limits"].isEmpty { PodDefaults.podRequests(&pod) }
+    if !pod["spec"]["resources"]["limits"].isEmpty, !defaultsResourcesAfterAdmission(pod) {
+      PodDefaults.podRequests(&pod)
+    }
     if pod["spec"]["hostNetwork"] == true { PodDefaults.hostPorts(&pod["spec"]) }
+  }
+
+  /// A static pod passes no admission, and its node reads the file again after a raise. So the pod and its mirror keep
+  /// the earlier defaults: new ones could change the QoS class of a running pod.
+  private func defaultsResourcesAfterAdmission(_ pod: Value) -> Bool {
+    version.has(.podLevelResourcesFixDefaulting)
+      && pod["metadata"]["annotations"]["kubernetes.io/config.source"] != "file"
   }
 
   func prepareForCreate(_ pod: inout Value) throws(StatusError) {
     try PodStrategy.resolveLabelKeys(&pod)
     PodAnnotation.copyAppArmorProfiles(in: &pod)
+    if !pod["spec"]["resources"].isEmpty, defaultsResourcesAfterAdmission(pod) { PodDefaults.podResources(&pod) }
     pod["metadata"]["generation"] = 1
     pod["status"] = ["phase": "Pending", "qosClass": Value(PodView(pod).qosClass.rawValue)]
     let gates = pod["spec"]["schedulingGates"].elements
@@ -74,8 +84,31 @@ struct PodStrategy: VersionedStrategy {
     if budget < Value.Limits.requestBytes { try pod.checkGrowth("with the selectors of its matchLabelKeys") }
   }
 
+  func prepareForUpdate(_ pod: inout Value, from old: Value) {
+    // A client that doesn't know pod-level resources leaves them out.
+    if version.has(.podLevelResourcesFixDefaulting), let resources: Value = old["spec"].find("resources") {
+      pod["spec"].setDefault("resources", to: resources)
+    }
+    standardPrepareForUpdate(&pod, from: old)
+  }
+
+  /// A status keeps the claims that it leaves out. Only an empty value clears them: the scheduler sends one if it moves
+  /// an unbound pod to a node where a device plug-in serves its extended resources.
+  private static func keepClaims(of pod: inout Value, from old: Value) {
+    let extended: String = "extendedResourceClaimStatus"
+    for key in ["resourceClaimStatuses", extended] {
+      if let known: Value = old["status"].find(key) { pod["status"].setDefault(key, to: known) }
+    }
+    if old["status"].has(extended), old["spec"]["nodeName"].isEmpty,
+      pod["status"][extended].members.allSatisfy(\.value.isEmpty)
+    {
+      pod["status"].remove(extended)
+    }
+  }
+
   func prepareForStatusUpdate(_ pod: inout Value, from old: Value) {
     standardPrepareForStatusUpdate(&pod, from: old)
+    if version.has(.podStatusKeepsClaims) { Self.keepClaims(of: &pod, from: old) }
     // A writer that doesn't know the field must not reset it.
     if pod["status"]["observedGeneration"].integer ?? 0 == 0 {
       pod["status"]["observedGeneration"] = old["status"]["observedGeneration"]
@@ -125,10 +158,21 @@ struct PodStrategy: VersionedStrategy {
     if subresource == "resize" {
       PodResize.apply(spec, to: &pod["spec"])
       if version.has(.inPlacePodLevelResourcesVerticalScaling) { pod["spec"]["resources"] = spec["resources"] }
+      if defaultsResourcesAfterAdmission(pod) { Self.completeResources(ofResized: &pod, from: old) }
     } else {
       pod["spec"]["ephemeralContainers"] = spec["ephemeralContainers"]
     }
     countGeneration(&pod, from: old)
+  }
+
+  private static func completeResources(ofResized pod: inout Value, from old: Value) {
+    if let resources: Value = old["spec"].find("resources") { pod["spec"].setDefault("resources", to: resources) }
+    if !pod["spec"]["resources"]["limits"].isEmpty { PodDefaults.podRequests(&pod) }
+    var complete: Value = pod
+    PodDefaults.podResources(&complete)
+    // A pod from before the raise to 1.37 lacks these defaults. It couldn't be resized if they changed its QoS class.
+    let qosClass: PodView.QoSClass = PodView(old).qosClass
+    if PodView(complete).qosClass == qosClass || PodView(pod).qosClass != qosClass { pod = complete }
   }
 
   func validate(_ pod: Value) -> [FieldError] {
@@ -268,6 +312,24 @@ enum PodDefaults {
       + limits.amounts where PodView.isPodLevel(name)
     {
       pod["spec"]["resources"]["requests"].setDefault(name, to: Value(amount))
+    }
+  }
+
+  /// Completes pod-level resources from the containers' amounts. It runs after admission, which may add containers and
+  /// amounts. A requested resource gets a limit if every container has one.
+  static func podResources(_ pod: inout Value) {
+    let (given, view): (Value, PodView) = (pod["spec"]["resources"], PodView(pod))
+    if given["requests"].isEmpty, given["limits"].isEmpty { return }
+    let limits: ResourceAmounts = view.containerLimits
+    for (name, amount) in limits.amounts where name.hasPrefix("hugepages-") && !given["requests"].has(name) {
+      pod["spec"]["resources"]["limits"].setDefault(name, to: Value(amount))
+    }
+    podRequests(&pod)
+    for (name, request) in ResourceAmounts(pod["spec"]["resources"]["requests"]).amounts
+    where PodView.isPodLevel(name)
+      && (view.containers + view.initContainers).allSatisfy({ $0["resources"]["limits"].has(name) })
+    {
+      pod["spec"]["resources"]["limits"].setDefault(name, to: Value(max(request, limits[name])))
     }
   }
 

@@ -65,6 +65,17 @@ private struct FieldWarning: Sendable {
       .draDeviceBindingConditions, "ResourceSlice", "spec.devices.bindingConditions",
       idle("the device is not allocated"))
 
+    let templates: KeyValuePairs<String, String> = [
+      "PodTemplate": "template", "CronJob": "spec.jobTemplate.spec.template",
+      "Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job": "spec.template",
+    ]
+    for (kinds, template) in templates {
+      add(.templateImageReferenceValidation, kinds, "\(template).spec.volumes.image") { image, path, warnings in
+        guard image["reference"].isEmpty else { return }
+        warnings.add(path.child("reference"), "an empty value is accepted, but Kubernetes refuses it: pods need one")
+      }
+    }
+
     func pod(_ spec: String) -> String { "\(spec).dnsConfig.nameservers \(spec).hostAliases.ip" }
     let addresses: KeyValuePairs<String, String> = [
       "Pod": pod("spec"), "PodTemplate": pod("template.spec"), "CronJob": pod("spec.jobTemplate.spec.template.spec"),

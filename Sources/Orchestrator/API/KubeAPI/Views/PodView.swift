@@ -67,6 +67,8 @@ public struct PodView: ObjectView {
 
   /// What its containers request together, whatever the pod says for itself.
   public var containerRequests: ResourceAmounts { total(of: "requests", isHeld: false) }
+  /// What its containers limit together. One without a limit adds nothing.
+  public var containerLimits: ResourceAmounts { total(of: "limits", isHeld: false) }
 
   /// Whether a pod may request and limit a resource as a whole, in `spec.resources`.
   public static func isPodLevel(_ name: String) -> Bool {

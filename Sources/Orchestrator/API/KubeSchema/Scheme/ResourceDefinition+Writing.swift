@@ -216,8 +216,20 @@ extension ResourceDefinition {
       let old = subresource == nil ? current(old) : old
       errors = problems(from: old).tolerating(strategy.validate(old))
       if subresource != nil { errors = errors.tolerating(strategy.validateStatusUpdate(old, from: old)) }
+      if version.has(.sysAdminEscalationRatcheting), Self.addsSysAdminWithoutEscalation(old) {
+        errors.removeAll { $0.detail.hasSuffix("`capabilities.Add` CAP_SYS_ADMIN") }
+      }
     }
     try report(metadata + errors, object)
+  }
+
+  /// Whether a container adds CAP_SYS_ADMIN and doesn't ask for privilege escalation. An update of such a pod or
+  /// template may combine that capability with `allowPrivilegeEscalation: false`.
+  private static func addsSysAdminWithoutEscalation(_ value: Value) -> Bool {
+    let security: Value = value["securityContext"]
+    return security["allowPrivilegeEscalation"] != true
+      && security["capabilities"]["add"].strings.contains("CAP_SYS_ADMIN")
+      || (value.array ?? value.members.map(\.value)).contains(where: addsSysAdminWithoutEscalation)
   }
 
   private func report(_ errors: [FieldError], _ object: Value) throws(StatusError) {
