@@ -1,5 +1,6 @@
 import Dispatch
 import Foundation
+import KubeAPI
 import RequestHandlers
 import TestKit
 import Testing
@@ -7,6 +8,7 @@ import Testing
 @testable import APIServer
 
 /// What the real kubectl prints against the API server, on a real etcd where there is one.
+/// The server has the oldest version of Kubernetes, except for the files `newest-*`.
 ///
 /// A command is a line for the shell; the lines below it are its standard input. Two words are the
 /// runner's own: `begin NAME COMMAND` starts a command in the background and waits for its first words, `end NAME
@@ -20,7 +22,8 @@ struct KubectlTranscripts {
   func transcript(_ file: String) async throws {
     let etcd = EtcdFixture.binary == nil ? nil : try EtcdFixture()
     let server = try await ServerFixture(
-      store: etcd == nil ? MemoryStore() : nil, endpoints: etcd?.endpoints ?? []
+      store: etcd == nil ? MemoryStore() : nil, endpoints: etcd?.endpoints ?? [],
+      version: file.hasPrefix("newest-") ? .newest : .oldest
     ) { $0.makesStandardObjects = file == "access.txt" }
     // Waiting for processes must not take the threads that the server runs on.
     let result: Result<Void, any Error> = await withCheckedContinuation { continuation in

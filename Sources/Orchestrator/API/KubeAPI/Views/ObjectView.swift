@@ -5,6 +5,12 @@ public protocol ObjectView: Sendable {
 }
 
 extension ObjectView {
+  /// The object that was created last, and of those the first by name: the one that counts among several defaults.
+  public static func newest(_ objects: [Self]) -> Self? {
+    let unknown: Timestamp = Timestamp(secondsSinceEpoch: 0)
+    return objects.max { ($0.creationTime ?? unknown, $1.name) < ($1.creationTime ?? unknown, $0.name) }
+  }
+
   public var name: String { object["metadata"]["name"].string ?? "" }
   public var namespace: String { object["metadata"]["namespace"].string ?? "" }
   public var uid: String { object["metadata"]["uid"].string ?? "" }

@@ -13,8 +13,44 @@ extension TablePrinter {
       remarking(in: "Name") {
         $0["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"] == "true" ? "default" : ""
       }
+    case "StorageClass" where version.has(.effectiveDefaultStorageClassMark): markingEffectiveDefault
+    case "CustomResourceDefinition" where version.has(.definitionDetailColumns): .definitionDetails
     default: self
     }
+  }
+
+  /// The table of StorageClasses, in whose lists only the class that new claims get is marked as the default.
+  private var markingEffectiveDefault: TablePrinter {
+    var printer: TablePrinter = self
+    printer.forList = { objects in
+      let effective: String? = StorageClassView.newest(objects.map(StorageClassView.init).filter(\.isDefault))?.name
+      return TablePrinter(columns: columns) { object, now in
+        let row: [Value] = cells(object, now)
+        return AnyObjectView(object).name == effective ? row : [Cell.name(object)] + row.dropFirst()
+      }
+    }
+    return printer
+  }
+
+  private static let definitionDetails: TablePrinter = TablePrinter(columns: [
+    .name, Column("Scope", description: "Whether the objects have a namespace."),
+    Column("Versions", description: "The versions that are served."),
+    Column("Created At", type: "date", description: "When the object was created."),
+    Column("Group", isWide: true, description: "The API group."),
+    Column("Kind", isWide: true, description: "The kind of the objects."),
+    Column("ShortNames", isWide: true, description: "The resource's short names."),
+    Column("Established", type: "boolean", isWide: true, description: "Whether the resource is served."),
+  ]) { object, _ in
+    let spec: Value = object["spec"]
+    let versions: [String] = spec["versions"].elements.filter { $0["served"] == true }.map {
+      ($0["name"].string ?? "") + ($0["storage"] == true ? "(storage)" : "")
+    }
+    return [
+      Cell.name(object), Cell.text(spec["scope"]), Value(versions.sorted().joined(separator: ",")),
+      object["metadata"]["creationTimestamp"], Cell.text(spec["group"]), Cell.text(spec["names"]["kind"]),
+      Value(spec["names"]["shortNames"].strings.joined(separator: ",")),
+      Value(AnyObjectView(object).condition("Established")?["status"] == "True"),
+    ]
   }
 
   /// The same table with a remark in parentheses behind the cells of one column, where the remark isn't empty.

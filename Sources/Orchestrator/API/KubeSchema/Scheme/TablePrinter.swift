@@ -39,6 +39,8 @@ public struct TablePrinter: Sendable {
   public let columns: [Column]
   /// The cells of one object's row, one for each column.
   public let cells: @Sendable (_ object: Value, _ now: Timestamp) -> [Value]
+  /// Returns the printer for one list, where a row depends on the list's other objects.
+  public var forList: (@Sendable (_ objects: [Value]) -> TablePrinter)?
 
   public init(
     columns: [Column], cells: @escaping @Sendable (_ object: Value, _ now: Timestamp) -> [Value]

@@ -127,7 +127,7 @@ package struct Admission: Sendable {
   private func mutateClaim(_ claim: inout Value) {
     Self.add(VolumeClaimView.protection, to: &claim)
     guard VolumeClaimView(claim).takesDefaultClass else { return }
-    let newest = Self.newest(storageClasses().map(StorageClassView.init).filter(\.isDefault))
+    let newest = StorageClassView.newest(storageClasses().map(StorageClassView.init).filter(\.isDefault))
     if let newest { claim["spec"]["storageClassName"] = Value(newest.name) }
   }
 
@@ -139,7 +139,7 @@ package struct Admission: Sendable {
     let defaults = ingressClasses().map(AnyObjectView.init).filter {
       $0.annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
     }
-    if let newest = Self.newest(defaults) {
+    if let newest = AnyObjectView.newest(defaults) {
       ingress["spec"]["ingressClassName"] = Value(newest.name)
     }
   }
@@ -152,13 +152,6 @@ package struct Admission: Sendable {
       $0["key"].string == key && $0["effect"].string == effect
     }
     if !isTainted { node["spec"]["taints"].append(["key": Value(key), "effect": Value(effect)]) }
-  }
-
-  private static func newest<View: ObjectView>(_ objects: [View]) -> View? {
-    objects.max {
-      let unknown = Timestamp(secondsSinceEpoch: 0)
-      return ($0.creationTime ?? unknown, $1.name) < ($1.creationTime ?? unknown, $0.name)
-    }
   }
 
   private static func add(_ finalizer: String, to object: inout Value) {

@@ -100,7 +100,7 @@ struct Answers: Sendable {
       return bytes(form.list(values.map { form.message(json: $0.json) }, metadata: metadata), status: 200)
     }
     let items: ListItems = ListItems(of: resource)
-    return list(items: values.map { item($0, of: resource, items) }, of: resource, metadata: metadata)
+    return list(items: values.map { item($0, printedBy: resource.printer, items) }, of: resource, metadata: metadata)
   }
 
   /// A list response from values that `item` has returned.
@@ -109,11 +109,11 @@ struct Answers: Sendable {
   }
 
   /// An object in its served form as a list has it: whole, as its metadata, or as a table's row.
-  func item(_ value: Value, of resource: ResourceDefinition, _ items: ListItems) -> Value {
+  func item(_ value: Value, printedBy printer: TablePrinter, _ items: ListItems) -> Value {
     switch format.form {
     case .object: items.item(value)
     case .partialMetadata: value.partialMetadata
-    case .table: resource.printer.row(value, include: include, now: now())
+    case .table: printer.row(value, include: include, now: now())
     }
   }
 

@@ -84,6 +84,14 @@ struct BindingHandler: Sendable {
         .notSupported(FieldPath("target.kind"), .string(targetKind), ["Node", "<empty>"]))
     }
     if binding["target"]["name"].isEmpty { errors.append(.required(FieldPath("target.name"))) }
+    if call.resource.version.has(.bindingValidation) {
+      if let node: String = binding["target"]["name"].string, !node.isEmpty {
+        errors += Names.subdomainProblems(node).map { .invalid(FieldPath("target.name"), Value(node), $0) }
+      }
+      // The pod gets these annotations.
+      errors += MetadataValidation.validateAnnotations(
+        binding["metadata"]["annotations"], FieldPath("metadata.annotations"))
+    }
     for label in binding["metadata"]["labels"].members where call.resource.version.has(.podTopologyLabelsAdmission) {
       let problems: [String] =
         Names.qualifiedNameProblems(label.key) + Names.labelValueProblems(label.value.string ?? "?")

@@ -169,9 +169,20 @@ struct EvictionHandler: Sendable {
     }
     let allowed = status["disruptionsAllowed"].integer ?? 0
     if status["disruptedPods"].members.count > Limits.disruptedPods {
-      throw .forbidden(
-        GroupResource(group: "policy", resource: "poddisruptionbudget"), name: budget.name,
-        why: "its controller has not confirmed more than \(Limits.disruptedPods) evictions")
+      let budgets: GroupResource = GroupResource(group: "policy", resource: "poddisruptionbudget")
+      guard reader.scheme().version.has(.evictionForbiddenCauses) else {
+        throw .forbidden(
+          budgets, name: budget.name,
+          why: "its controller has not confirmed more than \(Limits.disruptedPods) evictions")
+      }
+      var error: StatusError = .forbidden(
+        budgets, name: budget.name,
+        why: "DisruptedPods map too big - too many evictions not confirmed by PDB controller")
+      let cause: String =
+        "The disruption budget \(budget.name) does not allow evicting pods currently: "
+        + "too many pending evictions not confirmed by PDB controller"
+      error.details?.causes = [StatusError.Cause(reason: "DisruptionBudget", message: cause)]
+      throw error
     }
     guard allowed > 0 else {
       let condition: Value? = AnyObjectView(budget.value).condition("DisruptionAllowed")

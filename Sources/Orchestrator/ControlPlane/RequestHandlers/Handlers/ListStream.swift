@@ -20,6 +20,7 @@ struct ListStream: Sendable {
   private let metadata: Value
   private let answers: Answers
   private let items: ListItems
+  private let printer: TablePrinter
   /// Nil for JSON.
   private let protobuf: ProtobufForm?
   /// Encoded beforehand, while the request has its seat: the list begins with their length.
@@ -34,6 +35,11 @@ struct ListStream: Sendable {
     self.metadata = metadata
     self.answers = answers
     resource = call.resource
+    if case .table = answers.format.form, let forList = call.resource.printer.forList {
+      printer = forList(objects.map { $0.value(servedBy: call.resource) })
+    } else {
+      printer = call.resource.printer
+    }
     items = ListItems(of: call.resource, for: call.request)
     protobuf = answers.protobufForm(of: call.resource)
     messages = protobuf.map { form in objects.map { $0.message(in: form, servedBy: call.resource.storage) } } ?? []
@@ -68,7 +74,7 @@ struct ListStream: Sendable {
   }
 
   private func item(_ object: StoredObject) -> Value {
-    answers.item(object.value(servedBy: resource), of: resource, items)
+    answers.item(object.value(servedBy: resource), printedBy: printer, items)
   }
 
   private func json(of object: StoredObject) -> [UInt8] {
