@@ -141,7 +141,7 @@ final class AuthService {
           switch refusal {
           case .tooLong: "bcrypt: password length exceeds 72 bytes"
           case .zeroByte: "bcrypt: password contains a zero byte"
-          case .unsupported: "bcrypt: not supported by this system"
+          case .unsupported: "bcrypt: not supported by this system: install libxcrypt"
           }
         service.responder.fail(call, GRPCStatus(.unknown, text))
       }

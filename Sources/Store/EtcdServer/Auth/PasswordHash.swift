@@ -25,7 +25,7 @@ enum PasswordHash {
     let salt = (0..<16).map { _ in CChar(bitPattern: UInt8.random(in: 0...255, using: &random)) }
     var setting = [CChar](repeating: 0, count: Int(CRYPT_GENSALT_OUTPUT_SIZE))
     guard
-      crypt_gensalt_rn(
+      ccrypt_gensalt_rn(
         "$2a$", UInt(cost), salt, Int32(salt.count), &setting, Int32(setting.count)) != nil,
       let hash = crypt(password, setting)
     else { throw .unsupported }
@@ -58,7 +58,7 @@ enum PasswordHash {
     bytes.initializeMemory(as: UInt8.self, repeating: 0)
     defer { bytes.initializeMemory(as: UInt8.self, repeating: 0) }
     guard
-      let result = crypt_rn(phrase, setting, data, Int32(MemoryLayout<crypt_data>.size))
+      let result = ccrypt_rn(phrase, setting, data, Int32(MemoryLayout<crypt_data>.size))
     else { return nil }
     return Array(String(cString: result).utf8)
   }

@@ -85,7 +85,7 @@ final class PasswordFile: Sendable {
     }
     var scratch = [UInt8](repeating: 0, count: MemoryLayout<crypt_data>.size)
     return scratch.withUnsafeMutableBytes { scratch in
-      let result = crypt_rn(
+      let result = ccrypt_rn(
         (password + [0]).map(CChar.init(truncatingIfNeeded:)), hash, scratch.baseAddress, Int32(scratch.count))
       return result.map { digest(String(cString: $0).utf8) == digest(hash.utf8) } ?? false
     }
