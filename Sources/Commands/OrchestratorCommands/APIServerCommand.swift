@@ -140,7 +140,6 @@ struct APIServerCommand: AsyncParsableCommand {
       throw UsageFailure("--log-level '\(logLevel)' is not trace, debug, info, notice, warning, error or critical")
     }
     noteStart()
-    OpenFiles.raiseLimit()
     var logger = Logger(label: "martlet.apiserver")
     logger.logLevel = level
     let server: KubeAPIServer

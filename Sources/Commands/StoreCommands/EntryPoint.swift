@@ -25,6 +25,8 @@ public enum EntryPoint {
   ) async {
     // A peer that went away must be an error of that connection, never a signal to the process.
     signal(SIGPIPE, SIG_IGN)
+    // A shell's limit of 1,024 would hold for every part, and for all containers.
+    OpenFiles.raiseLimit()
     let given = givenArguments()
     if given.first == "apiserver" {
       Allocator.cacheFreedBlocks(bytesPerThread: Allocator.threadCacheBytes / 4)

@@ -4,8 +4,11 @@
 
 /// How many files, sockets among them, the process may have open.
 public enum OpenFiles {
-  /// Raises the bound as far as it goes without privilege: a server's clients may be thousands, and the usual bound
-  /// of 1,024 is there for programs that use `select`.
+  /// The service's bound. Containers inherit it, and some programs loop over all descriptors that they may have.
+  private static let most: rlim_t = 1 << 20
+
+  /// Raises the bound to ``most``, as far as that needs no privilege: a server's clients may be thousands, and the
+  /// usual bound of 1,024 is there for programs that use `select`.
   ///
   /// - Returns: how many it may have then.
   @discardableResult
@@ -14,7 +17,8 @@ public enum OpenFiles {
     let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
     guard getrlimit(resource, &limit) == 0 else { return 1_024 }
     let before = limit.rlim_cur
-    limit.rlim_cur = limit.rlim_max
-    return Int(clamping: before < limit.rlim_max && setrlimit(resource, &limit) == 0 ? limit.rlim_max : before)
+    let wanted: rlim_t = min(limit.rlim_max, most)
+    limit.rlim_cur = wanted
+    return Int(clamping: before < wanted && setrlimit(resource, &limit) == 0 ? wanted : before)
   }
 }
