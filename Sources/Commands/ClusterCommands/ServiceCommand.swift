@@ -35,6 +35,7 @@ struct ServiceCommand: ParsableCommand {
       // Every user can read a process's arguments.
       let (arguments, secrets) = JoinCredential.extract(from: settings.arguments)
       for (credential, value) in secrets { setenv(credential.variable, value, 1) }
+      SystemService.exemptFromNeedrestart()
       if secrets[.token] == nil { SystemService.waitWhileStoodDown(in: settings.dataDirectory) }
       try LastStart.execute(arguments)
     }

@@ -11,6 +11,15 @@ public enum ServiceUnit {
   /// The first line of a unit that a plain binary wrote. The package's `postinst` knows it, too.
   static let ownMark = "# Written by 'martlet up --service'."
 
+  /// Where a plain binary writes ``restartRule``. The package has it in `martlet.conf`.
+  static let restartRulePath: String = "/etc/needrestart/conf.d/martlet-service.conf"
+  /// Ubuntu's needrestart restarts services after unattended updates of their libraries, on all machines in one hour.
+  static let restartRule: String = #"""
+    # A restart must wait for 'check-restart', so needrestart lists this service and leaves it running.
+    $nrconf{override_rc}{qr(^martlet\.service$)} = 0;
+
+    """#
+
   /// - Parameter executable: an absolute path.
   public static func text(executable: String) throws -> String {
     // systemd takes no such path, however it is quoted.

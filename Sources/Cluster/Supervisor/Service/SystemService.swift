@@ -78,6 +78,16 @@ public enum SystemService {
       "martlet: \(ServiceUnit.name) is running and starts at boot. Logs: journalctl -u martlet")
   }
 
+  /// Keeps needrestart from restarting a plain binary's service. Each start calls this, so an upgrade brings the rule.
+  public static func exemptFromNeedrestart() {
+    let path: String = ServiceUnit.restartRulePath
+    guard hasSystemd, !isPackaged, !Disk.exists(path) else { return }
+    do {
+      try Disk.makeDirectories(URL(filePath: path).deletingLastPathComponent().path)
+      try Disk.write(Array(ServiceUnit.restartRule.utf8), to: path, mode: 0o644)
+    } catch { printError("martlet: needrestart may restart this service without a check of the quorum: \(error)") }
+  }
+
   /// Whether `--service` has stored a command for this directory.
   public static func isInstalled(for directory: String) -> Bool {
     hasSystemd && hasUnit && (try? ServiceSettings.load())?.runs(directory) == true
@@ -119,6 +129,10 @@ public enum SystemService {
   private static func uninstall() throws {
     try? control("reset-failed")
     ServiceSettings.remove()
+    unlink(ServiceUnit.restartRulePath)
+    if !Disk.exists("/etc/needrestart/needrestart.conf") {
+      for folder in ["/etc/needrestart/conf.d", "/etc/needrestart"] { rmdir(folder) }
+    }
     guard hasOwnUnit else { return }
     unlink(ServiceUnit.ownPath)
     try reload()
