@@ -315,19 +315,56 @@ int clinux_bind_mapped(const char *source, const char *target, int user_namespac
   return outcome;
 }
 
-int clinux_open_own_null_device(void) {
-  // FSOPEN_CLOEXEC and FSMOUNT_CLOEXEC, and FSCONFIG_CMD_CREATE, which older headers lack.
-  const int close_on_exec = 1, create = 6;
-  int context = (int)syscall(SYS_fsopen, "tmpfs", close_on_exec);
+// Returns the root of a new file system that is attached nowhere, and so ends with its descriptors.
+// `options` has keys and values in turn, and a null key at its end. A null value makes its key a flag.
+static int mount_detached(const char *type, const char *const *options) {
+  // FSOPEN_CLOEXEC and FSMOUNT_CLOEXEC, and the commands of fsconfig, which older headers lack.
+  const int close_on_exec = 1, set_flag = 0, set_string = 1, create = 6;
+  int context = (int)syscall(SYS_fsopen, type, close_on_exec);
   if (context < 0) return -errno;
-  int root = -1, device = -1;
-  if (syscall(SYS_fsconfig, context, create, NULL, NULL, 0) == 0 &&
-      (root = (int)syscall(SYS_fsmount, context, close_on_exec, 0)) >= 0 &&
-      mknodat(root, "null", S_IFCHR, makedev(1, 3)) == 0 && fchmodat(root, "null", 0666, 0) == 0)
+  int root = 0;
+  for (; root == 0 && options != NULL && options[0] != NULL; options += 2) {
+    int command = options[1] != NULL ? set_string : set_flag;
+    root = result(syscall(SYS_fsconfig, context, command, options[0], options[1], 0));
+  }
+  if (root == 0) root = result(syscall(SYS_fsconfig, context, create, NULL, NULL, 0));
+  if (root == 0) root = result(syscall(SYS_fsmount, context, close_on_exec, 0));
+  close(context);
+  return root;
+}
+
+int clinux_open_own_null_device(void) {
+  int root = mount_detached("tmpfs", NULL), device = -1;
+  if (root < 0) return root;
+  if (mknodat(root, "null", S_IFCHR, makedev(1, 3)) == 0 && fchmodat(root, "null", 0666, 0) == 0)
     device = openat(root, "null", O_RDWR | O_CLOEXEC);
   int outcome = device < 0 ? -errno : device;
-  if (root >= 0) close(root);
-  close(context);
+  close(root);
+  return outcome;
+}
+
+int clinux_try_overlay(int lower, int directory) {
+  char paths[3][48];
+  snprintf(paths[0], sizeof paths[0], "/proc/self/fd/%d", lower);
+  snprintf(paths[1], sizeof paths[1], "/proc/self/fd/%d/upper", directory);
+  snprintf(paths[2], sizeof paths[2], "/proc/self/fd/%d/work", directory);
+  // Without `volatile`, which came with Linux 5.10, the overlay's end would sync the whole disk.
+  const char *options[] = {"volatile", NULL, "lowerdir", paths[0], "upperdir", paths[1], "workdir", paths[2], NULL};
+  int root = mount_detached("overlay", options);
+  if (root == -EINVAL) root = mount_detached("overlay", options + 2);
+  if (root < 0) return root;
+  // An overlay that can't use its work directory is mounted all the same, but read-only.
+  int outcome = result(mkdirat(root, "trial", 0700));
+  close(root);
+  return outcome;
+}
+
+int clinux_try_mapped_tmpfs(int user_namespace) {
+  int root = mount_detached("tmpfs", NULL);
+  if (root < 0) return root;
+  uint64_t mapped[4] = {MOUNT_ATTR_IDMAP, 0, 0, (uint64_t)user_namespace};
+  int outcome = result(syscall(SYS_mount_setattr, root, "", AT_EMPTY_PATH, mapped, sizeof mapped));
+  close(root);
   return outcome;
 }
 

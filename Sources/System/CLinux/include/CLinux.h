@@ -85,6 +85,10 @@ int clinux_mount(const char *_Nullable source, const char *_Nonnull target,
 /// owners as seen from inside of it. `read_only`: 1 for the top mount, 2 for all.
 int clinux_bind_mapped(const char *_Nonnull source, const char *_Nonnull target, int user_namespace,
                        int read_only);
+/// Builds an overlay of `lower` and of `upper` and `work` in `directory`, and writes to it. It is attached nowhere.
+int clinux_try_overlay(int lower, int directory);
+/// Builds a tmpfs, and gives it the ids of a user namespace. It is attached nowhere.
+int clinux_try_mapped_tmpfs(int user_namespace);
 /// Bind-mounts a directory of another mount namespace, which a file in /proc names, in the caller's.
 int clinux_bind_from_namespace(const char *_Nonnull namespace_file, const char *_Nonnull source,
                                const char *_Nonnull target);

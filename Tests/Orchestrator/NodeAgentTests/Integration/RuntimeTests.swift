@@ -282,6 +282,47 @@ struct RuntimeTests {
     try await fixture.runtime.updateNodeLimits()
     for (file, value) in settings { #expect(Disk.readLine(Cgroups.root + file) != value) }
     #expect(try await run("fed", "exec dd if=/dev/zero of=/dev/null bs=200M count=1").code == 0)
+    let weight = NodeLimits().weighing(processors: Machine.processors)
+    for (file, value) in weight.settings(ofParent: fixture.cgroupParent, cgroups) {
+      #expect(Disk.readLine(Cgroups.root + file) == value)
+    }
+    try await fixture.end()
+  }
+
+  @Test func `recursiveReadOnly holds for files and submounts, and a working directory is created`() async throws {
+    let fixture = try RuntimeFixture()
+    let volume: String = fixture.root + "/volume"
+    try Disk.makeDirectories(volume + "/disk")
+    try Disk.write([], to: volume + "/file", isDurable: false)
+    try #require(clinux_mount("tmpfs", volume + "/disk", "tmpfs", 0, nil) == 0)
+    let pod = try await fixture.runtime.runPodSandbox(sandbox("locked"))
+    var configuration = try await fixture.container(
+      "locked",
+      "for p in /all/a /all/disk/a /file /top/a /top/disk/a .; do touch $p && echo $p; done >/dev/termination-log")
+    configuration.workingDirectory = "/work/deep"
+    configuration.mounts = [
+      .init(source: volume, target: "/all", isReadOnly: true, isReadOnlyBelow: true),
+      .init(source: volume + "/file", target: "/file", isReadOnly: true, isReadOnlyBelow: true),
+      .init(source: volume, target: "/top", isReadOnly: true),
+    ]
+    let id = try await fixture.runtime.createContainer(in: pod, configuration)
+    try await fixture.runtime.startContainer(id)
+    #expect(try await fixture.waitForExit(id).message == "/top/disk/a\n.\n")
+    _ = clinux_unmount_lazily(volume + "/disk")
+    try await fixture.end()
+  }
+
+  @Test func `the machine passes its trials, unless the disk can't carry overlayfs`() async throws {
+    let fixture = try RuntimeFixture()
+    #expect(fixture.runtime.tryMachine() == nil)
+    let root: String = fixture.root
+    for name in ["lower", "upper", "work", "disk"] { try Disk.makeDirectories("\(root)/\(name)") }
+    let options: String = "lowerdir=\(root)/lower,upperdir=\(root)/upper,workdir=\(root)/work"
+    try #require(clinux_mount("overlay", root + "/disk", "overlay", 0, options) == 0)
+    let problem: String? = try? KernelTrials.overlayProblem(scratch: root + "/disk/trial")
+    #expect(problem?.contains("/disk can't carry overlayfs") == true)
+    #expect(Disk.names(in: root + "/disk").isEmpty)
+    _ = clinux_unmount_lazily(root + "/disk")
     try await fixture.end()
   }
 

@@ -93,7 +93,7 @@ enum CRIMounts {
     try VolumePart(volume: view, path: part, place: place).mountFromImage()
   }
 
-  private static func add(_ flags: UInt, to place: String) throws {
+  static func add(_ flags: UInt, to place: String) throws {
     var info = statvfs()
     guard statvfs(place, &info) == 0 else { throw SystemError("statvfs", place) }
     let all = remount | CLINUX_MOUNT_BIND | flags | (UInt(info.f_flag) & 0xF)

@@ -9,18 +9,19 @@ extension CRIRuntime {
   var usesSystemd: Bool { state.withLock { $0.daemon?.usesSystemd == true } }
 
   public var memoryLeftForPods: Int64? {
-    memoryLeft(in: usesSystemd ? SystemdSlice(for: settings.cgroupParent).path : settings.cgroupParent)
+    memoryLeft(in: usesSystemd ? parentSlice.path : settings.cgroupParent)
   }
 
   public func updateNodeLimits() async throws {
     try await Disk.onThread { [self] in
       try liftEarlierLimits()
+      let hasSlices: Bool = sandboxes.contains { $0.isReady && SystemdSlice(path: $0.record.cgroupPath) != nil }
+      if hasSlices || Disk.exists(parentSlice.settingsDirectory) { try limitParentSlice() }
       for sandbox in sandboxes where sandbox.isReady {
         guard let slice = SystemdSlice(path: sandbox.record.cgroupPath) else {
           try enforceNodeLimits(onPod: sandbox.record.cgroupPath)
           continue
         }
-        try limitParentSlice()
         try slice.limit(to: nil, pids: settings.limits.pidsPerPod, cgroups)
       }
     }
@@ -37,7 +38,8 @@ extension CRIRuntime {
     }
     let resources: ContainerConfiguration.Resources = .init(ofPodWith: held, cpuPeriod: settings.cpuPeriod)
     if let slice = SystemdSlice(path: pod.record.cgroupPath) {
-      try limitParentSlice()
+      // systemd keeps the parent's settings, so without reservations only the first pod waits for them.
+      if settings.limits != NodeLimits() || !Disk.exists(parentSlice.settingsDirectory) { try limitParentSlice() }
       try slice.limit(to: resources, pids: settings.limits.pidsPerPod, cgroups)
     } else {
       try enforceNodeLimits(onPod: pod.record.cgroupPath)
@@ -45,10 +47,11 @@ extension CRIRuntime {
     }
   }
 
+  private var parentSlice: SystemdSlice { SystemdSlice(for: settings.cgroupParent) }
+
   private func limitParentSlice() throws {
-    let (slice, limits) = (SystemdSlice(for: settings.cgroupParent), settings.limits)
-    guard limits != NodeLimits() || Disk.exists(slice.settingsDirectory) else { return }
-    try slice.limit(to: limits.resources, pids: limits.pids, cgroups)
+    let limits: NodeLimits = settings.limits.weighing(processors: Machine.processors)
+    try parentSlice.limit(to: limits.resources, pids: limits.pids, cgroups)
   }
 
   /// The parent stays: the daemon may be making another pod's cgroup in it.

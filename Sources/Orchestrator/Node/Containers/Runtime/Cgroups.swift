@@ -12,7 +12,7 @@ public enum Cgroups: String, Sendable {
   case version2
   case version1
   case hybrid
-  /// No cgroups, or none that can be written: containers run without limits.
+  /// No cgroups, or none that can be written: only containers without limits run.
   case none
 
   static let root = "/sys/fs/cgroup"

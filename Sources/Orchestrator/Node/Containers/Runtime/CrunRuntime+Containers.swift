@@ -18,6 +18,7 @@ extension CrunRuntime {
         }
       })
     else { throw RuntimeError(.notFound, "sandbox \(sandbox) is not running") }
+    try crun.check(configuration, on: cgroups)
     let id = ContainerID(rawValue: Self.newID())
     let container = ContainerRecord(
       configuration, id: id, createdAt: .wallClock(), cgroupPath: "\(record.cgroupPath)/\(id)",
@@ -93,7 +94,11 @@ extension CrunRuntime {
       leastOOMScoreAdjustment: Machine.leastOOMScoreAdjustment,
       hostDevices: configuration.security.isPrivileged ? HostDevices.list() : [])
     try adapt(&bundle, to: sandbox)
-    if (try? Disk.readJSON(SandboxFiles.shim(self.directory(sandbox.id))))?[ImageVolumes.shimFeature] == true {
+    let shimFeatures: Value = (try? Disk.readJSON(SandboxFiles.shim(self.directory(sandbox.id)))) ?? [:]
+    if shimFeatures[ReadOnlyTrees.shimFeature] != true {
+      try ReadOnlyTrees.leave(&bundle.configuration.mounts, to: crun)
+    }
+    if shimFeatures[ImageVolumes.shimFeature] == true {
       let declared = try images.document(images.blobPath(configuration.image.id))["config"]["Volumes"]
       bundle.imageVolumes = try ImageVolumes.paths(declared: declared, mounts: configuration.mounts)
     }

@@ -86,6 +86,12 @@ extension CrunRuntime {
     {
       process["env"].append("TERM=xterm")
     }
+    if !crun.findsHomeOfExec, !process["env"].strings.contains(where: { $0.hasPrefix("HOME=") }),
+      let pid: String = Disk.readLine(files.container + "/pid")
+    {
+      let users: UserLookup? = try? UserLookup(runningIn: "/proc/\(pid)/root")
+      process["env"].append(Value("HOME=" + (users?.home(of: process["user"]["uid"].integer ?? 0) ?? "/")))
+    }
     try Disk.makeDirectories(files.memory, mode: 0o700)
     try Disk.write(process, to: files.process, isDurable: false)
     let namespace = try Descriptor(opening: "/proc/\(shim.pid)/ns/mnt", O_RDONLY)

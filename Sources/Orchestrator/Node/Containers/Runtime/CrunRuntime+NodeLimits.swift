@@ -41,6 +41,13 @@ extension CgroupOwner {
   func enforceNodeLimits(onPod path: String) throws {
     let limits = settings.limits
     try write(limits.settings(ofPod: path, cgroups) + limits.settings(ofParent: settings.cgroupParent, cgroups))
+    guard limits.milliCPU == nil else { return }
+    // No flag asks for this weight. So one that the operator wrote stays, and pods also run without the controller.
+    let weight: NodeLimits = NodeLimits().weighing(processors: Machine.processors)
+    try? write(
+      weight.settings(ofParent: settings.cgroupParent, cgroups).filter { setting in
+        [nil, NodeLimits.defaultValue(of: setting.file)].contains(Disk.readLine(Cgroups.root + setting.file))
+      })
   }
 
   func write(_ all: [NodeLimits.Setting]) throws {

@@ -1,4 +1,3 @@
-import CLinux
 import Glibc
 import Images
 import KubeAPI
@@ -71,7 +70,7 @@ public final class CrunRuntime: ContainerRuntime {
     static let replacements = 10
   }
 
-  public let version: String
+  public var version: String { "crun://" + (crun.version ?? "unknown") }
   public let events: AsyncStream<RuntimeEvent>
   private let eventSink: AsyncStream<RuntimeEvent>.Continuation
 
@@ -92,6 +91,8 @@ public final class CrunRuntime: ContainerRuntime {
     var sandboxes: [SandboxID: Sandbox] = [:]
     var owners: [ContainerID: SandboxID] = [:]
     var isShuttingDown: Bool = false
+    var crun: CrunFeatures = (try? CrunFeatures.ask()) ?? CrunFeatures(output: "")
+    var trials: Trials = Trials()
     /// The keys of `sandboxes` by their pods' uids.
     private var sandboxesByPod: [String: Set<SandboxID>] = [:]
 
@@ -148,10 +149,9 @@ public final class CrunRuntime: ContainerRuntime {
           .unavailable, "--system-reserved, --kube-reserved and --pod-max-pids need cgroups in \(Cgroups.root)")
       }
       logger.warning(
-        "{path} has no cgroups that can be written: containers run without limits and metrics",
+        "{path} has no cgroups that can be written: containers get no metrics, and those with limits are refused",
         metadata: ["path": "\(Cgroups.root)"])
     }
-    version = "crun://" + (Self.crunVersion(crun) ?? "unknown")
     network = settings.podCIDR.map {
       PodNetwork(
         .init(
@@ -182,22 +182,6 @@ public final class CrunRuntime: ContainerRuntime {
     for client in clients { client.close() }
     eventSink.finish()
     try? await threads.shutdownGracefully()
-  }
-
-  private static func crunVersion(_ path: String) -> String? {
-    var ends: [Int32] = [-1, -1]
-    guard clinux_pipe(&ends) == 0 else { return nil }
-    defer { close(ends[0]) }
-    var program = ChildProcess(path, ["--version"])
-    program.output = ends[1]
-    let pid = try? program.start()
-    close(ends[1])
-    guard let pid else { return nil }
-    ChildProcess.wait(for: pid)
-    // "crun version 1.8.1" comes first.
-    let output = (try? Descriptor(owning: dup(ends[0])).read(upTo: 4_096)) ?? []
-    let words = String(decoding: output, as: UTF8.self).split(whereSeparator: \.isWhitespace)
-    return words.count >= 3 ? String(words[2]) : nil
   }
 
   var sandboxesDirectory: String { settings.root + "/sandboxes" }

@@ -14,6 +14,14 @@ public struct NodeLimits: Sendable, Equatable {
 
   public init() {}
 
+  /// As kubelet does, gives the pods the weight of all processors unless some are reserved. With a cgroup's default
+  /// weight, all pods together would count as much as Docker's slice or one user's session.
+  func weighing(processors: Int) -> NodeLimits {
+    var limits: NodeLimits = self
+    limits.milliCPU = milliCPU ?? Int64(processors) * 1_000
+    return limits
+  }
+
   /// A file below ``Cgroups/root``, and its content.
   typealias Setting = (file: String, value: String)
 

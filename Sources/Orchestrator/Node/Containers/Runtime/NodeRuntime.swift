@@ -2,6 +2,7 @@ import Images
 import KubeAPI
 import Linux
 import Primitives
+import Synchronization
 
 /// What the agent needs of a runtime beyond single pods: its start and end, the node's network, limits and disks.
 public protocol NodeRuntime: ContainerRuntime {
@@ -54,7 +55,9 @@ public typealias RuntimeSettings = CrunRuntime.Settings
 extension CrunRuntime: NodeRuntime {
   public var outage: String? { nil }
   public var features: Value {
-    let supported: Value = ["recursiveReadOnlyMounts": true, "userNamespaces": true]
+    // The shim makes mounts read-only, whatever crun and the kernel offer for that.
+    let hasUsers: Bool = state.withLock { $0.trials.hasUserNamespaces }
+    let supported: Value = ["recursiveReadOnlyMounts": true, "userNamespaces": Value(hasUsers)]
     let names: [String] = ["", "crun", "runc"]
     let handlers: [Value] = names.map { ["name": Value($0), "features": supported] }
     return ["runtimeHandlers": .array(handlers)]

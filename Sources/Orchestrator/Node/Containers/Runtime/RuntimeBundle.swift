@@ -119,7 +119,8 @@ struct RuntimeBundle {
     var result = added.contains("CAP_ALL") ? all : defaultCapabilities
     if dropped.contains("CAP_ALL") { result = [] }
     for name in added where name != "CAP_ALL" && !result.contains(name) { result.append(name) }
-    return result.filter { !dropped.contains($0) }
+    // runc skips a name that it doesn't know. crun before 0.19 and since 1.29 refuses the container.
+    return result.filter { !dropped.contains($0) && allCapabilities.contains($0) }
   }
 
   /// The document that crun reads.
@@ -295,8 +296,8 @@ struct RuntimeBundle {
     let parts = Self.parts(of: configuration, in: containerDirectory)
     for volume in configuration.mounts {
       let source = parts[volume.target]?.place ?? volume.source
-      let access = !volume.isReadOnly ? "rw" : volume.isReadOnlyBelow ? "rro" : "ro"
-      let options = [access] + volume.options
+      let access: [String] = !volume.isReadOnly ? ["rw"] : volume.isReadOnlyBelow ? ["ro", "rro"] : ["ro"]
+      let options = access + volume.options
       binds.append(
         (volume.target, bind(source, volume.target, options, propagation: Self.option(volume.propagation))))
     }

@@ -45,6 +45,23 @@ struct UserLookup {
     self.init(passwd: try text("etc/passwd"), group: try text("etc/group"))
   }
 
+  /// Reads the users of a running container, which may have put anything at `/etc/passwd`.
+  init(runningIn root: String) throws(SystemError) {
+    let top: Descriptor = try Descriptor(opening: root, CLINUX_OPEN_PATH | O_DIRECTORY)
+    let file: Descriptor = try Descriptor(opening: "etc/passwd", inRoot: top, CLINUX_OPEN_PATH)
+    var info: stat = stat()
+    // Opening a pipe or a device may block, and so may reading one of the empty files of `/proc`.
+    let isPlain: Bool = fstat(file.number, &info) == 0 && info.st_mode & S_IFMT == S_IFREG && info.st_size > 0
+    var bytes: [UInt8] = []
+    if isPlain {
+      bytes = try Descriptor(opening: "/proc/self/fd/\(file.number)", O_RDONLY | O_NONBLOCK).read(upTo: Self.fileBytes)
+    }
+    _ = file.number
+    self.init(passwd: String(decoding: bytes, as: UTF8.self), group: "")
+  }
+
+  func home(of user: Int64) -> String? { users.first { Int64($0[2]) == user }?.dropFirst(5).first }
+
   /// The largest passwd or group file: enough for about 30,000 users.
   private static let fileBytes: Int = 2 << 20
   /// Linux follows no more in one path.

@@ -26,11 +26,13 @@ struct PodUsers {
     (firstHostID, namespace) = (first, directory + "/userns")
   }
 
-  /// Creates the user namespace, and moves the calling thread into the namespaces that it owns.
-  func create() throws {
+  /// Runs `body` with a process in a new user namespace, and in new namespaces of the given kinds, which that one owns.
+  static func withNamespace<Result>(firstHostID: UInt32, owning kinds: Int32 = 0, _ body: (pid_t) throws -> Result)
+    throws -> Result
+  {
     guard let sleep = Executable.find("sleep") else { throw RuntimeError(.unavailable, "sleep is not installed") }
     var helper = ChildProcess(sleep, ["60"])
-    helper.namespaces = CLINUX_NEW_USER | CLINUX_NEW_NETWORK | CLINUX_NEW_IPC | CLINUX_NEW_UTS
+    helper.namespaces = CLINUX_NEW_USER | kinds
     let pid: pid_t
     do { pid = try helper.spawn() } catch {
       throw RuntimeError(
@@ -43,13 +45,21 @@ struct PodUsers {
     for map in ["uid_map", "gid_map"] {
       try Descriptor(opening: "/proc/\(pid)/\(map)", O_WRONLY).writeAll(Array("0 \(firstHostID) \(Self.length)".utf8))
     }
-    for name in ["net", "ipc", "uts"] {
-      let other = try Descriptor(opening: "/proc/\(pid)/ns/\(name)", O_RDONLY)
-      try SystemError.check(clinux_setns(other.number, 0), "enter the namespace", name)
+    return try body(pid)
+  }
+
+  /// Creates the user namespace, and moves the calling thread into the namespaces that it owns.
+  func create() throws {
+    let kinds: Int32 = CLINUX_NEW_NETWORK | CLINUX_NEW_IPC | CLINUX_NEW_UTS
+    try Self.withNamespace(firstHostID: firstHostID, owning: kinds) { pid in
+      for name in ["net", "ipc", "uts"] {
+        let other = try Descriptor(opening: "/proc/\(pid)/ns/\(name)", O_RDONLY)
+        try SystemError.check(clinux_setns(other.number, 0), "enter the namespace", name)
+      }
+      try Disk.write([], to: namespace, isDurable: false)
+      try SystemError.check(
+        clinux_mount("/proc/\(pid)/ns/user", namespace, nil, CLINUX_MOUNT_BIND, nil), "mount", namespace)
     }
-    try Disk.write([], to: namespace, isDurable: false)
-    try SystemError.check(
-      clinux_mount("/proc/\(pid)/ns/user", namespace, nil, CLINUX_MOUNT_BIND, nil), "mount", namespace)
   }
 
   /// Gives a file to the pod's root.
@@ -59,21 +69,14 @@ struct PodUsers {
 
   /// Runs `body` with an empty staging directory, whose path it gets.
   func withStaging<Result>(_ body: (String) throws -> Result) throws -> Result {
-    try Disk.makeDirectories(Self.staging)
-    try SystemError.check(clinux_mount("tmpfs", Self.staging, "tmpfs", 0, "mode=711"), "mount", Self.staging)
-    defer {
-      _ = clinux_mount("none", Self.staging, nil, CLINUX_MOUNT_PRIVATE | CLINUX_MOUNT_RECURSIVE, nil)
-      _ = clinux_unmount_lazily(Self.staging)
-    }
-    return try body(Self.staging)
+    try StagedBundle.withStaging(at: Self.staging) { try body(Self.staging) }
   }
 
-  /// - Parameter options: of an OCI mount; `ro` and `rro` apply.
+  /// - Parameter options: of an OCI mount; `ro` applies.
   func bind(_ source: String, at place: String, isMapped: Bool = true, options: [String] = []) throws {
-    guard let type = Disk.type(source) else { throw SystemError("stat", source) }
-    if type == S_IFDIR { try Disk.makeDirectories(place) } else { try Disk.write([], to: place, isDurable: false) }
+    try StagedBundle.makeMountPoint(place, for: source)
     let users = try Descriptor(opening: namespace, O_RDONLY)
-    let readOnly: Int32 = options.contains("rro") ? 2 : options.contains("ro") ? 1 : 0
+    let readOnly: Int32 = options.contains("ro") ? 1 : 0
     let outcome = clinux_bind_mapped(source, place, isMapped ? users.number : -1, readOnly)
     guard outcome < 0 else { return }
     throw RuntimeError(
@@ -85,9 +88,7 @@ struct PodUsers {
   /// Rewrites a bundle's configuration for the namespace, and stages its mounts while crun creates the container.
   func withBundle<Result>(_ bundle: String, _ create: () throws -> Result) throws -> Result {
     try withStaging { staging in
-      // `config.json` is a symlink to a file in memory. Rewrite its target, so that the environment stays in memory.
-      guard let path = Disk.realPath(bundle + "/config.json") else { throw SystemError("find the bundle", bundle) }
-      var document = try Disk.readJSON(path)
+      var document = try Disk.readJSON(bundle + "/config.json")
       let mapping: Value = [["containerID": 0, "hostID": Value(firstHostID), "size": Value(Self.length)]]
       (document["linux"]["uidMappings"], document["linux"]["gidMappings"]) = (mapping, mapping)
       document["linux"]["namespaces"].append(["type": "user", "path": Value(namespace)])
@@ -113,7 +114,7 @@ struct PodUsers {
         mounts[index]["source"] = Value("\(staging)/\(index)")
       }
       document["mounts"] = .array(mounts)
-      try Disk.write(document, to: path, isDurable: false)
+      try StagedBundle.write(document, to: bundle)
       return try create()
     }
   }

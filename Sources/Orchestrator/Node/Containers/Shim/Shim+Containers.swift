@@ -132,7 +132,17 @@ extension Shim {
     func create() -> Int32? {
       crun.run(arguments + [id.rawValue], log: errors, input: ends[0], output: ends[1], error: ends[2])
     }
-    let created = if let users { try users.withBundle(directory, create) } else { create() }
+    let document: Value = try Disk.readJSON(directory + "/config.json")
+    if let place = WorkingDirectory(document, rootFileSystem: directory + "/rootfs") {
+      // The pod's volumes are idmapped later. The root and its copies have the pod's ids already.
+      let isMapped: Bool = place.root.hasPrefix(directory + "/") && !place.root.hasPrefix(directory + "/parts/")
+      // If the directory is still missing, crun reports that.
+      try? place.create(owner: isMapped ? users?.firstHostID : nil)
+    }
+    let created: Int32? = try ReadOnlyTrees.withBundle(directory, document) { () throws -> Int32? in
+      guard let users else { return create() }
+      return try users.withBundle(directory, create)
+    }
     guard created == 0 else { throw Self.failure("create", created, errors) }
     try self.record.cgroups.endTogether(record.cgroupPath)
     try self.record.cgroups.forbidSwap(record.cgroupPath)
@@ -206,7 +216,8 @@ extension Shim {
       }
     }
     let lower = layers.indices.map { "\($0)" }.joined(separator: ":")
-    let options = "lowerdir=\(lower),upperdir=\(directory)/upper,workdir=\(directory)/work"
+    let escaped: String = directory.replacing("\\", with: "\\\\").replacing(",", with: "\\,")
+    let options = "lowerdir=\(lower),upperdir=\(escaped)/upper,workdir=\(escaped)/work"
     func mount(layersIn place: String) throws {
       guard chdir(place) == 0 else { throw SystemError("chdir", place) }
       defer { chdir("/") }

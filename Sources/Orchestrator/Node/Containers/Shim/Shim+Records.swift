@@ -7,7 +7,7 @@ extension Shim {
   /// The content of `shim.json`.
   static var identity: Value {
     var identity: Value = ProcessIdentity(getpid()).json
-    identity[ImageVolumes.shimFeature] = true
+    for feature in [ImageVolumes.shimFeature, ReadOnlyTrees.shimFeature] { identity[feature] = true }
     return identity
   }
 

@@ -280,6 +280,7 @@ public final class Agent: Sendable {
     try await recoverVolumes()
     try await prepareNetwork()
     let pods = pods
+    await MachineMonitor(agent: self).checkAtStart()
     let sampler = ResourceSampler(runtime: runtime)
     let metrics = MetricsEndpoints(
       sampler: sampler, nodeName: settings.nodeName, directory: settings.directory,

@@ -24,6 +24,16 @@ struct MachineMonitor: Sendable {
 
   private var runtime: any NodeRuntime { agent.runtime }
 
+  private var containers: [Need] { (runtime as? CrunRuntime).map { [.containers($0)] } ?? [] }
+
+  /// Call this before the Node is registered, so that it is never Ready on a machine that can run no container.
+  func checkAtStart() async {
+    guard let need: Need = containers.first,
+      let problem: String = try? await Disk.onThread({ need.problem(writes: true) })
+    else { return }
+    await agent.report(machineProblem: problem)
+  }
+
   func run() async {
     let needs: [Need] = (try? await Disk.onThread { findNeeds() }) ?? []
     var (clock, round): (ClockReading, Int) = (.now(), 0)
@@ -49,10 +59,12 @@ struct MachineMonitor: Sendable {
     case disk(String)
     case program(String)
     case cgroups(String)
+    case containers(CrunRuntime)
 
     /// Blocks.
     func problem(writes: Bool) -> String? {
       switch self {
+      case .containers(let runtime): return runtime.tryMachine()
       case .program(let name): return Executable.find(name) == nil ? "'\(name)' is no longer installed" : nil
       case .cgroups(let path):
         return access(path, W_OK) == 0 ? nil : "\(SystemError("cannot write to", path)); mount the cgroups writable"
@@ -80,7 +92,7 @@ struct MachineMonitor: Sendable {
     if runtime is CrunRuntime { optional.append(.program("crun")) }
     if runtime.network != nil { optional.append(.program("nft")) }
     if !Disk.isOneFileSystem(root, images) { optional.append(.disk(images)) }
-    return [.disk(root)] + optional.filter { $0.problem(writes: false) == nil }
+    return [.disk(root)] + optional.filter { $0.problem(writes: false) == nil } + containers
   }
 
   private func check(_ needs: [Need], writes: Bool) async -> String? {
