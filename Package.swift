@@ -279,7 +279,7 @@ folder("Sources/Cluster") {
     .uses("SnapshotStorage ClusterPlan")
   library("Doctor", looseImports + unoptimized)
     .uses("CLinux ClusterDNS ClusterPlan DNS HTTP1Client KubeAPI KubeClient Linux Machines NodeAgent NodeNetwork")
-    .uses("IngressRules Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL TLSTrust")
+    .uses("IngressRules Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL TLSTrust Containers")
 }
 
 folder("Sources/Testing") {

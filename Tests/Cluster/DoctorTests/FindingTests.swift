@@ -79,6 +79,8 @@ import Testing
     expect(KernelFacts(release: "6.1").findings, "ok")
     expect(KernelFacts(release: "6.1", isRoot: false).findings, "skipped NeedsRoot")
     expect(KernelFacts(release: "6.1", missingPrograms: ["nft"]).findings, "failure ProgramMissing", saying: "nftables")
+    expect(KernelFacts(release: "6.1", crunProblem: "no libcap").findings, "failure ProgramUnusable", saying: "libcap")
+    expect(KernelFacts(release: "6.1", diskProblem: "/tank").findings, "failure OverlayUnusable", saying: "/tank")
     for feature in KernelFacts.Feature.allCases {
       expect(
         KernelFacts(release: "6.1", errors: [feature: "unsupported"]).findings,

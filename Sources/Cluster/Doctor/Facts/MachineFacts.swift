@@ -4,12 +4,15 @@ struct KernelFacts {
   enum Feature: String, CaseIterable, Sendable {
     case namespaces, overlay, seccomp, bridge, veth, vxlan, nftables
 
+    private static let nftablesModules: String =
+      "nf_tables nft_ct nft_nat nft_masq nft_numgen nft_fib_ipv4 nft_reject_ipv4"
+
     fileprivate var remedy: String {
       switch self {
       case .namespaces: "run on the machine itself or in a privileged container, and see 'sysctl user' for limits"
       case .seccomp: "boot a kernel with CONFIG_SECCOMP_FILTER"
       default:
-        "run 'modprobe -a \(self == .nftables ? "nf_tables nft_ct nft_nat nft_masq nft_numgen" : rawValue)'. "
+        "run 'modprobe -a \(self == .nftables ? Self.nftablesModules : rawValue)'. "
           + "If that fails, install this kernel's modules, or reboot after a kernel upgrade"
       }
     }
@@ -23,10 +26,21 @@ struct KernelFacts {
   var isRoot: Bool = true
   var missingPrograms: [String] = []
   var errors: [Feature: String] = [:]
+  /// Why the installed crun can run no container.
+  var crunProblem: String?
+  /// Why the node's disk can hold no container's root.
+  var diskProblem: String?
 
   var findings: [Finding] {
     var found: [Finding] = missingPrograms.map {
       .failure("ProgramMissing", "'\($0)' is not installed", remedy: "install the package \(Self.programs[$0] ?? $0)")
+    }
+    if let crunProblem {
+      found.append(.failure("ProgramUnusable", crunProblem, remedy: "install your distribution's package crun"))
+    }
+    if let diskProblem {
+      found.append(
+        .failure("OverlayUnusable", diskProblem, remedy: "give Martlet a --data-dir on which it can mount overlayfs"))
     }
     for feature in Feature.allCases {
       guard let error = errors[feature] else { continue }
@@ -52,7 +66,8 @@ struct CgroupFacts {
     guard !controllers.isEmpty, !isReadOnly else {
       return [
         .failure(
-          "CgroupsUnusable", "/sys/fs/cgroup \(isReadOnly ? "is read-only" : "has no controllers"): pods get no limits",
+          "CgroupsUnusable",
+          "/sys/fs/cgroup \(isReadOnly ? "is read-only" : "has no controllers"): pods with limits are refused",
           remedy: "mount the cgroups there, writable: mount -t cgroup2 cgroup2 /sys/fs/cgroup")
       ]
     }

@@ -1,4 +1,5 @@
 import CLinux
+import Containers
 import Foundation
 import Linux
 import Machines
@@ -8,8 +9,14 @@ extension Installation {
   func kernel() async throws -> KernelFacts {
     var facts = KernelFacts(release: Disk.readLine("/proc/sys/kernel/osrelease") ?? "", isRoot: geteuid() == 0)
     facts.missingPrograms = KernelFacts.programs.keys.sorted().filter { Executable.find($0) == nil }
-    if (try? nodes.get())?.contains(where: { Disk.exists($0.directory + "/runtime/cri.json") }) == true {
+    let folders: [String] = ((try? nodes.get()) ?? []).map { $0.directory + "/runtime" }
+    let usesCrun: Bool = !folders.contains { Disk.exists($0 + "/cri.json") }
+    if !usesCrun {
       facts.missingPrograms.removeAll { $0 == "crun" }
+    } else if !facts.missingPrograms.contains("crun") {
+      do { facts.crunProblem = try await blocking { try CrunFeatures.ask().problem(on: .detect()) } } catch {
+        facts.crunProblem = "\(error)"
+      }
     }
     func has(_ word: String, in path: String) -> Bool { NodeFiles.text(path)?.contains(word) == true }
     if !has("\toverlay\n", in: "/proc/filesystems"),
@@ -19,6 +26,13 @@ extension Installation {
     }
     if !has("Seccomp:", in: "/proc/self/status") { facts.errors[.seccomp] = "the kernel was built without it" }
     guard facts.isRoot else { return facts }
+    if usesCrun, facts.errors[.overlay] == nil, (try? nodes.get())?.isEmpty != true {
+      let place: String = Self.nearestExisting(folders.first ?? directory + "/node/runtime")
+      // The check `disk` reports a disk that can't be written.
+      facts.diskProblem = try? await blocking {
+        try KernelTrials.overlayProblem(scratch: "\(place)/.martlet-doctor-\(UUID().uuidString)")
+      }
+    }
     // A child process holds the test namespaces, so everything created in them disappears when it exits.
     guard let sleep = Executable.find("sleep") else { throw StartFailure("'sleep' is not installed") }
     var holder = ChildProcess(sleep, ["\(timeout.components.seconds)"])
@@ -54,6 +68,7 @@ extension Installation {
       table ip trial {
         chain before { type nat hook prerouting priority 0; numgen random mod 2 0 dnat to 127.0.0.1; }
         chain after { type nat hook postrouting priority 0; ct state new masquerade; }
+        chain refuse { type filter hook forward priority 0; fib daddr type local reject; }
       }
       """
     if Executable.find("nft") != nil { attempt(.nftables) { try SystemProgram("nft").run(["--check", rules]) } }
@@ -74,12 +89,16 @@ extension Installation {
     return CgroupFacts(version: 1, controllers: found, isReadOnly: found.contains { isReadOnly("\(root)/\($0)") })
   }
 
+  /// A part may have a disk of its own, and the data directory may not exist yet.
+  private static func nearestExisting(_ path: String) -> String {
+    var place: URL = URL(filePath: path)
+    while !Disk.exists(place.path) { place.deleteLastPathComponent() }
+    return place.path
+  }
+
   /// Overwrites a page and syncs it, as the store does with its log: 50 times, or for a second.
   func disk() throws -> DiskFacts {
-    // The store may have a disk of its own, and the data directory may not exist yet.
-    var place = URL(filePath: directory + "/store")
-    while !Disk.exists(place.path) { place.deleteLastPathComponent() }
-    let path = place.path
+    let path = Self.nearestExisting(directory + "/store")
     guard let capacity = Disk.capacity(of: path) else { throw SystemError("measure", path) }
     var facts = DiskFacts(
       path: path, freeBytes: capacity.available, isInMemory: clinux_file_system_type(path) == CLINUX_FILE_SYSTEM_TMPFS)
