@@ -63,6 +63,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @OptionGroup var archive: APIServerArchiveFlags
   @OptionGroup var emulation: EmulationFlags
   @OptionGroup var identity: APIServerIdentityFlags
+  @OptionGroup var tls: TLSFlags
   @OptionGroup var peers: APIServerPeerFlags
   @OptionGroup var encryption: APIServerEncryptionFlags
   @OptionGroup var audit: APIServerAuditFlags
@@ -115,7 +116,7 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Enable API Priority and Fairness: priority levels share both in-flight limits and queue the excess.")
   var enablePriorityAndFairness = true
 
-  @Option(help: "Create the default StorageClass 'local' in a cluster that has no StorageClass.")
+  @Option(help: "Create the default StorageClass 'local' in a cluster that has none and isn't kubeadm's.")
   var localStorageClass: Bool = true
 
   @Option(help: "How long to keep serving after a stop signal, while reporting not ready.")
@@ -140,6 +141,7 @@ struct APIServerCommand: AsyncParsableCommand {
       throw UsageFailure("--log-level '\(logLevel)' is not trace, debug, info, notice, warning, error or critical")
     }
     noteStart()
+    try tls.apply()
     var logger = Logger(label: "martlet.apiserver")
     logger.logLevel = level
     let server: KubeAPIServer
@@ -160,7 +162,7 @@ struct APIServerCommand: AsyncParsableCommand {
     }
   }
 
-  private func makeConfiguration() throws -> KubeAPIServer.Configuration {
+  func makeConfiguration() throws -> KubeAPIServer.Configuration {
     let endpoints = try etcdServers.split(separator: ",").map { text in
       guard let endpoint = StoreClient.Endpoint(String(text)) else {
         throw UsageFailure("--etcd-servers: '\(text)' is not a URL such as http://127.0.0.1:2379")

@@ -136,14 +136,12 @@ struct NodeCommand: AsyncParsableCommand {
   @OptionGroup var network: NodeNetworkFlags
   @OptionGroup var upstream: ResolverFlags
   @OptionGroup var eviction: EvictionOptions
+  @OptionGroup var tlsFlags: TLSFlags
 
   @OptionGroup var shutdown: NodeShutdownOptions
 
-  func run() async throws {
-    noteStart()
-    JoinCredential.hideInThisProcess()
-    // Containers of any user must be able to enter their roots and volumes. Private files have explicit modes.
-    umask(0o022)
+  /// Checks the flags that belong to no group.
+  func checkedValues() throws -> (services: [CIDR], statusInterval: Duration, sysctls: SysctlAllowlist) {
     guard (0...65_535).contains(port) else { throw UsageFailure("--port \(port) is not a valid port") }
     if let podCidr, CIDR.networks(podCidr)?.contains(where: { $0.size < 8 }) ?? true {
       throw UsageFailure(
@@ -183,6 +181,16 @@ struct NodeCommand: AsyncParsableCommand {
     } catch {
       throw UsageFailure("--allowed-unsafe-sysctls", cause: error)
     }
+    return (services, statusInterval, sysctls)
+  }
+
+  func run() async throws {
+    noteStart()
+    JoinCredential.hideInThisProcess()
+    // Containers of any user must be able to enter their roots and volumes. Private files have explicit modes.
+    umask(0o022)
+    try tlsFlags.apply()
+    let (services, statusInterval, sysctls) = try checkedValues()
     let periods: (restart: Duration, cpu: Duration) = try containers.periods()
     let evictionPolicy = try eviction.policy()
     let directory = NodeFiles.absolute(dataDir)

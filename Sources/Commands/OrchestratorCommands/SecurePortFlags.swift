@@ -26,6 +26,8 @@ struct SecurePortFlags: ParsableArguments {
   @Option(help: "Kubeconfig for SubjectAccessReviews of the HTTPS port's clients (default: --kubeconfig).")
   var authorizationKubeconfig: String?
 
+  @OptionGroup var tls: TLSFlags
+
   // Certificates give no access to the port.
   @Option(help: .hidden) var clientCaFile: String?
   @Option(help: .hidden) var requestheaderClientCaFile: String?
@@ -34,6 +36,7 @@ struct SecurePortFlags: ParsableArguments {
   ///
   /// - Parameter usual: the component's default port.
   func start(_ component: String, usual: Int, metrics: MetricsOptions, client: APIClient, log: Logger) async throws {
+    try tls.apply()
     // A kubeconfig for reviews implies the HTTPS port, because the plain port never checks its clients.
     let hasReviewers = authenticationKubeconfig != nil || authorizationKubeconfig != nil
     let isSecure = bindAddress != nil || securePort != nil || hasReviewers && metrics.metricsBindAddress == nil

@@ -1,5 +1,6 @@
 import NIOSSL
 import Primitives
+import Synchronization
 import TLSTrust
 
 /// How a listener encrypts: its own certificate, and whose client certificates it accepts.
@@ -13,6 +14,22 @@ public struct TLSSettings: Sendable, Equatable {
     /// The handshake fails without one that leads to `clientRoots`.
     case required
   }
+
+  /// What an administrator demands of all listeners of a process.
+  public struct Restriction: Sendable, Equatable {
+    let needsTLS13: Bool
+    /// The suites of TLS 1.2 by their IANA names; empty for the TLS library's.
+    let cipherSuites: [String]
+
+    public init(needsTLS13: Bool, cipherSuites: [String]) {
+      (self.needsTLS13, self.cipherSuites) = (needsTLS13, cipherSuites)
+    }
+  }
+
+  /// One for the process, so that no listener and no renewed certificate can miss it.
+  private static let restriction: Mutex<Restriction> = Mutex(Restriction(needsTLS13: false, cipherSuites: []))
+
+  public static func restrictProcess(to given: Restriction) { restriction.withLock { $0 = given } }
 
   /// The server's certificate and, after it, those that lead to its root; PEM text.
   public var certificateChain: String
@@ -39,7 +56,11 @@ public struct TLSSettings: Sendable, Equatable {
       let key = try NIOSSLPrivateKey(bytes: Array(privateKey.utf8), format: .pem)
       var configuration = TLSConfiguration.makeServerConfiguration(
         certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(key))
-      configuration.minimumTLSVersion = .tlsv12
+      let restriction: Restriction = Self.restriction.withLock { $0 }
+      configuration.minimumTLSVersion = restriction.needsTLS13 ? .tlsv13 : .tlsv12
+      if !restriction.cipherSuites.isEmpty {
+        configuration.cipherSuites = restriction.cipherSuites.joined(separator: ":")
+      }
       configuration.applicationProtocols = protocols
       switch clientCertificates {
       case .ignored:
