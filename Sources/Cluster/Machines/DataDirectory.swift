@@ -11,9 +11,10 @@ public enum DataDirectory {
   /// The data directory of the systemd service.
   public static let system = "/var/lib/martlet"
   public static let help =
-    "Data directory of 'martlet up' (default: \(local), \(localNode) or \(system), whichever exists)."
+    "Data directory of 'martlet up' (default: that of $KUBECONFIG, \(local), \(localNode) or \(system), "
+    + "whichever exists)."
   public static let controlPlaneHelp =
-    "The machine's data directory (default: \(local) if it exists, else the service's)."
+    "The machine's data directory (default: that of $KUBECONFIG, or \(local) if it exists, else the service's)."
   public static let storeEndpointsFile = "store-endpoints"
   public static let lockFile = "up.lock"
   /// A file in the data directory that names the folder for scheduled snapshots, if that isn't the default one.
@@ -21,14 +22,43 @@ public enum DataDirectory {
   /// A file in the data directory that holds the snapshot schedule's S3 flags as a JSON list.
   public static let snapshotBucketFile: String = "snapshot-s3.json"
 
+  /// The one spelling of a path: absolute, and without links, `..` or a trailing slash. Its end need not exist.
+  public static func resolved(_ path: String) -> String {
+    NodeFiles.absolute(path).split(separator: "/").reduce("/") { above, name in
+      let next: String = (above == "/" ? "/" : above + "/") + name
+      return Disk.realPath(next) ?? (name == "." ? above : name == ".." ? parent(of: above) : next)
+    }
+  }
+
+  /// Whether the user reaches the directory by a link, which would dangle if the directory were removed.
+  public static func isLinked(_ directory: String, given: String?) -> Bool {
+    ([given].compactMap(\.self) + [local, localNode, system]).contains {
+      let path: String = "/" + NodeFiles.absolute($0).split(separator: "/").joined(separator: "/")
+      return Disk.kind(path) == .link && Disk.isSameFile(path, directory)
+    }
+  }
+
+  private static func parent(of path: String) -> String {
+    "/" + path.split(separator: "/").dropLast().joined(separator: "/")
+  }
+
+  /// The data directory whose kubeconfig `$KUBECONFIG` names, also by a link; nil if it names another file.
+  public static func ofKubeconfig(_ list: String? = ProcessInfo.processInfo.environment["KUBECONFIG"]) -> String? {
+    // The first file that exists decides which cluster kubectl calls.
+    guard let file: String = list?.split(separator: ":").lazy.compactMap({ Disk.realPath(String($0)) }).first,
+      file.hasSuffix("/kubeconfig"), Disk.exists("\(parent(of: file))/\(lockFile)")
+    else { return nil }
+    return parent(of: file)
+  }
+
   /// - Parameter given: `--data-dir`.
   /// - Returns: an absolute path.
   public static func find(_ given: String?) throws -> String {
-    let candidates = given.map { [$0] } ?? [local, localNode, system]
+    let candidates = (given ?? ofKubeconfig()).map { [$0] } ?? [local, localNode, system]
     guard let found = candidates.first(where: { access("\($0)/\(lockFile)", F_OK) == 0 }) else {
       throw StartFailure("'martlet up' has no data in \(candidates.joined(separator: " or ")): give its --data-dir")
     }
-    return NodeFiles.absolute(found)
+    return resolved(found)
   }
 
   /// The directory and the administrator's kubeconfig, of which the user may have given either.
@@ -40,8 +70,7 @@ public enum DataDirectory {
       let directory = try find(dataDir)
       return (directory, directory + "/kubeconfig")
     }
-    let beside = URL(filePath: NodeFiles.absolute(path)).deletingLastPathComponent().path
-    return (dataDir.map(NodeFiles.absolute) ?? beside, path)
+    return (dataDir.map(resolved) ?? ofKubeconfig(path) ?? parent(of: resolved(path)), path)
   }
 
   /// Whether `martlet up` or a store member runs in the directory.

@@ -110,7 +110,7 @@ public struct OwnFiles {
   /// Removes all that Martlet has made.
   ///
   /// - Returns: the names of the remaining files.
-  public func purge() throws -> [String] {
+  public func purge(keepsFolder: Bool = false) throws -> [String] {
     // A pod's volume may be a mount of the machine's own files.
     if let mount = try MountTable.list(below: directory).first {
       throw StartFailure("\(mount) is still mounted, so nothing was removed: unmount it, and try again")
@@ -125,7 +125,7 @@ public struct OwnFiles {
     // These come last, so that a purge that fails can be repeated.
     let last = [MachineState.fileName, DataDirectory.lockFile, Self.noteName]
     try remove((clusterFiles() + others).filter { !foreign.contains($0) && !last.contains($0) } + last)
-    rmdir(directory)
+    if !keepsFolder { rmdir(directory) }
     return try Disk.list(directory)
   }
 

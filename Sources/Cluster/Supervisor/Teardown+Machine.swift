@@ -19,6 +19,6 @@ extension Teardown {
       }
       try await Task.sleep(for: .milliseconds(50))
     }
-    if !keepsPods { try await Teardown(directory: directory).all() }
+    if !keepsPods { try await Teardown(directory: DataDirectory.spelledAsRunning(directory)).all() }
   }
 }

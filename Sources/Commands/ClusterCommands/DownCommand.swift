@@ -36,7 +36,7 @@ struct DownCommand: AsyncParsableCommand {
     }
     try await Teardown.stop(directory, disablesService: purge)
     guard purge else { return say("stopped; the data is in \(directory)") }
-    let left = try OwnFiles(in: directory).purge()
+    let left = try OwnFiles(in: directory).purge(keepsFolder: DataDirectory.isLinked(directory, given: dataDir))
     say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
     if hasPeers { say("this machine is still a store member: run 'martlet remove NAME' on another machine") }
   }

@@ -1,10 +1,12 @@
 import ArgumentParser
 import Diagnostics
+import Foundation
 import Images
 import Linux
 import Logging
 import Machines
 import Primitives
+import SnapshotStorage
 import Supervisor
 
 #if canImport(Glibc)
@@ -22,6 +24,7 @@ struct ImageCommand: ParsableCommand {
 
         Scripts/prepare/make-busybox-image ./busybox
         martlet image import ./busybox --data-dir martlet-data
+        docker save shop:1 | martlet image import -
         martlet image list --data-dir martlet-data
       """,
     subcommands: [Import.self, List.self, Remove.self])
@@ -30,8 +33,8 @@ struct ImageCommand: ParsableCommand {
   struct Location: ParsableArguments {
     @Option(
       help: """
-        The directory of 'martlet up' or of a node (default: ./martlet-data and ./martlet-node, or else \
-        /var/lib/martlet).
+        The directory of 'martlet up' or of a node (default: that of $KUBECONFIG, or ./martlet-data and \
+        ./martlet-node, or else /var/lib/martlet).
         """)
     var dataDir: String?
 
@@ -40,7 +43,7 @@ struct ImageCommand: ParsableCommand {
 
     /// Empty where none was named and none is found.
     private var directories: [String] {
-      if let dataDir { return [NodeFiles.absolute(dataDir)] }
+      if let given: String = dataDir ?? DataDirectory.ofKubeconfig() { return [DataDirectory.resolved(given)] }
       let here = [DataDirectory.local, DataDirectory.localNode].map(NodeFiles.absolute)
       let found = [here, [SystemService.dataDirectory ?? DataDirectory.system]].map { paths in
         paths.filter { access($0, F_OK) == 0 }
@@ -55,7 +58,18 @@ struct ImageCommand: ParsableCommand {
       for directory in directories where access(directory, R_OK | X_OK) != 0 && errno == EACCES {
         throw StartFailure("can't read \(directory): run this as root (or with sudo)")
       }
+      guard !directories.isEmpty else {
+        throw StartFailure(
+          "no node is found in ./martlet-data, ./martlet-node or /var/lib/martlet; give the --data-dir of 'martlet up' "
+            + "or of a node")
+      }
       return directories.flatMap(ImageStore.all(in:))
+    }
+
+    /// A mistyped directory must not look like a node without images.
+    func existingStores() throws -> [ImageStore] {
+      if let given: String = imageDir ?? dataDir, !Disk.mayExist(given) { throw StartFailure("\(given) doesn't exist") }
+      return try stores()
     }
   }
 
@@ -78,20 +92,39 @@ struct ImageCommand: ParsableCommand {
     @Flag(inversion: .prefixedNo, help: "Compare the layers that the store already has, and replace damaged ones.")
     var repair: Bool = true
 
-    @Argument(help: "The layout's directory or archive.")
+    @Argument(help: "The layout's directory or archive; - for an archive on standard input.")
     var path: String
 
-    func run() async throws {
-      let stores = try location.stores()
-      guard !stores.isEmpty else {
-        throw StartFailure(
-          "nothing was imported: no node is found in ./martlet-data, ./martlet-node or /var/lib/martlet; "
-            + "give the --data-dir of 'martlet up' or of a node")
+    private var isStream: Bool { path == "-" || [S_IFIFO, S_IFSOCK].contains(Disk.type(path)) }
+
+    /// Copies the stream into a file, since several stores may have to read it.
+    private func spool(into folder: StagingFolder) throws -> String {
+      guard path != "-" || isatty(STDIN_FILENO) == 0 else {
+        throw UsageFailure("standard input is a terminal; try: docker save IMAGE | martlet image import -")
       }
+      let (copy, file): (String, FileHandle) = try folder.createFile("archive")
+      let input: FileHandle = path == "-" ? .standardInput : try FileHandle(forReadingFrom: URL(filePath: path))
+      while let chunk: Data = try input.read(upToCount: 1 << 20), !chunk.isEmpty { try file.write(contentsOf: chunk) }
+      guard try file.offset() > 0 else { throw StartFailure("nothing was imported: the input is empty") }
+      return copy
+    }
+
+    func run() async throws {
+      let stores: [ImageStore] = try location.stores()
+      guard isStream, let first: ImageStore = stores.first else {
+        return try await importImages(from: Disk.realPath(path) ?? path, into: stores)
+      }
+      try first.prepare()
+      let folder: StagingFolder = try StagingFolder(in: first.root)
+      defer { folder.remove() }
+      try await importImages(from: spool(into: folder), into: stores)
+    }
+
+    private func importImages(from source: String, into stores: [ImageStore]) async throws {
       var images: [Image] = []
       for (index, var store) in stores.enumerated() {
         store.repairs = repair
-        do { images = try store.importLayout(path, name: name) } catch {
+        do { images = try store.importLayout(source, name: name) } catch {
           let done = stores[..<index].map(\.root).joined(separator: ", ")
           throw StartFailure("\(error)" + (done.isEmpty ? "" : "; imported into \(done), but not into \(store.root)"))
             .caused(by: error)
@@ -133,7 +166,7 @@ struct ImageCommand: ParsableCommand {
     var names: [String]
 
     func run() throws {
-      let stores: [ImageStore] = try location.stores()
+      let stores: [ImageStore] = try location.existingStores()
       for text in names {
         guard let name = ImageName(text) else { throw StartFailure("couldn't parse image name \"\(text)\"") }
         let count: Int
@@ -153,7 +186,7 @@ struct ImageCommand: ParsableCommand {
     func run() throws {
       let images: [Image]
       do {
-        images = try location.stores().flatMap { try $0.list { printError("martlet: warning: \($0)") } }
+        images = try location.existingStores().flatMap { try $0.list { printError("martlet: warning: \($0)") } }
       } catch {
         throw StartFailure(cause: error)
       }
