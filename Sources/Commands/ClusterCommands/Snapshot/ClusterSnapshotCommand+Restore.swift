@@ -1,3 +1,4 @@
+import APIServer
 import Archive
 import ArgumentParser
 import Backup
@@ -120,7 +121,7 @@ extension ClusterSnapshotCommand {
       let isRunning: Bool = (try? restore.checkNothingRuns()) == nil
       try await origin.scratch.withScratch(near: directory, sparesDisk: isRunning) { scratch in
         try await origin.withBackup(at: target, isRestore: true, in: scratch) { read, archive in
-          let backup: ClusterBackup = try completed(read, in: scratch)
+          let (backup, flags): (ClusterBackup, [String]) = try completed(read, for: &restore, in: scratch)
           if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
           let (revision, replaced) = try await plan(&restore, from: backup, isRunning: isRunning, in: scratch)
           guard !dryRun else { return printNow("Nothing was changed.") }
@@ -130,13 +131,17 @@ extension ClusterSnapshotCommand {
           restore.bump =
             bumpRevision
             ?? RevisionBump.clearing(max(used, replaced, restore.history.claim.revision ?? 0), from: revision)
-          report(try restore.install(backup), of: restore)
+          report(try restore.install(backup), of: restore, flags: flags)
         }
       }
     }
 
     /// Gives a snapshot of the store alone the keys of `--pki`, and the ranges that its objects show.
-    private func completed(_ read: ClusterBackup, in scratch: Scratch) throws -> ClusterBackup {
+    ///
+    /// - Returns: also the flags of `martlet up` that keep kubeadm's settings.
+    private func completed(_ read: ClusterBackup, for restore: inout ClusterRestore, in scratch: Scratch) throws -> (
+      ClusterBackup, [String]
+    ) {
       var backup: ClusterBackup = read
       guard pki != nil ? read.keys == nil : encryptionProviderConfig == nil else {
         throw UsageFailure("--pki goes with a snapshot of etcd, and --encryption-provider-config with --pki")
@@ -144,22 +149,31 @@ extension ClusterSnapshotCommand {
       if let pki { backup.keys = try ClusterKeys(kubeadmFolder: pki, encryption: encryptionProviderConfig) }
       try backup.checkKeys(beside: directory)
       guard read.keys == nil, pki != nil || (try? MachineState(directory: directory))?.network == nil else {
-        return backup
+        return (backup, [])
       }
       let past: ClusterPast = try ClusterPast(
         dataDirectory: pki == nil ? directory : nil, keyFile: nil, scratch: scratch)
-      let (found, warnings): (StoredNetwork?, [String]) = try past.read(backup) { state in
-        guard pki != nil else { return (try? StoredNetwork(state), []) }
+      let (found, kubeadm, warnings): (StoredNetwork?, KubeadmConfiguration?, [String]) = try past.read(backup) {
+        state in
+        guard pki != nil else { return (try? StoredNetwork(state), nil, []) }
         if let problem = try ClusterOutline(state, time: nil).unreadable {
           throw StartFailure("some objects would be lost; give --encryption-provider-config: \(problem)")
         }
-        return (try StoredNetwork(state), try ForeignParts.warnings(about: state))
+        return (try StoredNetwork(state), try KubeadmConfiguration(state), try ForeignParts.warnings(about: state))
       }
       (backup.network, backup.nodeRanges) = (found?.network.object, found?.nodeRanges?.flagValue)
-      for line in [found?.summary].compactMap(\.self) + warnings.map({ "Warning: \($0)." }) {
-        printNow(LogLines.escaped(line))
+      var lines: [String] = [found?.summary].compactMap(\.self)
+      if let flags = kubeadm?.tokenFlags, !flags.isEmpty, let key = backup.keys?.files["sa.key"] {
+        restore.puts.append(try RestoredAccess.record(of: flags, tokenKey: key))
+        let words: [String] = flags.sorted { $0.key < $1.key }.flatMap { name, values in
+          values.map { "--\(name)=\($0)" }
+        }
+        lines.append("Its service account tokens stay valid: the cluster keeps \(words.joined(separator: " ")).")
       }
-      return backup
+      let advice: KubeadmAdvice = KubeadmAdvice(
+        kubeadm?.settings(network: found?.network, hasEncryptionFile: encryptionProviderConfig != nil) ?? [])
+      for line in lines + (warnings + advice.warnings).map({ "Warning: \($0)." }) { printNow(LogLines.escaped(line)) }
+      return (backup, advice.flags)
     }
 
     private func ports() throws -> [Int] {
@@ -196,7 +210,7 @@ extension ClusterSnapshotCommand {
       var preview: RestorePreview = RestorePreview(
         restoring: restored, over: present, volumes: volumes, forced: Set(bindVolume))
       if case let withheld = preview.withheldVolumes, !withheld.isEmpty, !dryRun {
-        restore.puts = try past.read(backup) { try $0.puts(of: withheld) }
+        restore.puts += try past.read(backup) { try $0.puts(of: withheld) }
       }
       let (record, outcome): (HistoryRecord, String) = try await intent.decide(
         backup, servers: servers, in: directory, isRunning: isRunning)
@@ -214,10 +228,10 @@ extension ClusterSnapshotCommand {
       return (restored.revision, present?.revision ?? 0)
     }
 
-    private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore) {
+    private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore, flags: [String]) {
       print("Restored \(directory) at revision \(outcome.revision).")
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
-      let service: String = directory == SystemService.dataDirectory ? " --service" : ""
+      let service: String = directory == SystemService.dataDirectory.map(DataDirectory.resolved) ? " --service" : ""
       let portFlag: String = restore.storePorts == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
       let last: String = LastStart.read(in: directory)?.settings.map(\.shellWord).joined(separator: " ") ?? ""
       let saved: String =
@@ -229,7 +243,7 @@ extension ClusterSnapshotCommand {
         """
         Start the \(isRehearsal ? "REHEARSAL" : "cluster") with its previous flags\(saved)\(next):
 
-          martlet up\(service) --data-dir \(directory)\(portFlag)
+          martlet up\(service) --data-dir \(directory)\(portFlag)\(LogLines.escaped(flags.map { " " + $0 }.joined()))
         """)
     }
   }

@@ -169,7 +169,7 @@ struct Bootstrap: Sendable {
         ])
     }
     health.noteFinished(.priorityClasses)
-    if makesStorageClass, try await !hasStorageClass() {
+    if makesStorageClass, try await !hasStorageClass(), try await !isFromKubeadm() {
       try await ensure("storage.k8s.io/v1", "storageclasses", StorageClassView.local)
     }
     if makesStandardObjects {
@@ -269,6 +269,12 @@ struct Bootstrap: Sendable {
         "\(APIServiceView.group)/v1", "apiservices",
         APIServiceView.local(version, isCustom: false))
     }
+  }
+
+  /// Claims of such a cluster bind to prepared volumes. A default class would give them empty ones instead.
+  private func isFromKubeadm() async throws(StatusError) -> Bool {
+    let key = try resource("v1", "configmaps").storageKey(namespace: "kube-system", name: "kubeadm-config")
+    return try await storing { () throws(StoreError) in try await reader.store.get(key).record != nil }
   }
 
   private func hasStorageClass() async throws(StatusError) -> Bool {
