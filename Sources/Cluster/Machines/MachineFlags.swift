@@ -27,6 +27,16 @@ public struct MachineFlags: ParsableArguments, Sendable {
     })
   public var controlPlaneLabel: String?
 
+  @Flag(help: "Serve only the store's metrics on the advertised address.")
+  public var etcdExposeMetrics: Bool = false
+
+  @Flag(help: "Encrypt Secrets in the store, as 'martlet secrets-encrypt enable' does.")
+  public var secretsEncryption: Bool = false
+
+  @Option(
+    help: ArgumentHelp("Cipher of the key of --secrets-encryption: aescbc, aesgcm or secretbox.", valueName: "name"))
+  public var secretsEncryptionProvider: String = "aescbc"
+
   @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
   public var keepPods: Bool = false
 

@@ -10,6 +10,9 @@ public struct SecretsEncryption {
   private typealias Reports = [(server: Kubeconfig.Server, report: EncryptionReport)]
 
   public private(set) var file: SecretsKeyFile
+  /// How long a step waits for the API servers; nil where a user is there to interrupt it.
+  public var timeout: Duration?
+  public var report: (String) -> Void = printNow
   private let dataDirectory: String
   private let kubeconfig: Kubeconfig
   private let client: APIClient
@@ -39,7 +42,7 @@ public struct SecretsEncryption {
 
   /// Waits until this machine's file is the cluster's. A machine that has just started may be about to replace it.
   public mutating func catchUp() async throws {
-    var pause = Pause()
+    var pause = Pause(self)
     while let (server, own) = try await reports().first, own.isSharing {
       file = try SecretsKeyFile(dataDirectory: dataDirectory)
       if own.hash == file.hash, file.isPublished { return }
@@ -92,19 +95,19 @@ public struct SecretsEncryption {
       } catch let error as StatusError {
         if error.code == 404 { continue }
         failures += 1
-        printNow("The Secret \(key) was not rewritten: \(error.message)")
+        report("The Secret \(key) was not rewritten: \(error.message)")
       }
     }
-    printNow("\(count) Secrets are stored with the provider \(file.providers.first ?? "identity").")
+    report("\(count) Secrets are stored with the provider \(file.providers.first ?? "identity").")
     guard failures == 0 else {
       throw StartFailure("\(failures) Secrets were not rewritten; `martlet secrets-encrypt reencrypt` tries again")
     }
-    if file.encryptsSecrets { printNow("A backup must hold the keys in \(file.path); 'martlet snapshot save' does.") }
+    if file.encryptsSecrets { report("A backup must hold the keys in \(file.path); 'martlet snapshot save' does.") }
   }
 
   private func waitForServers(_ step: String?) async throws {
-    if let step { printNow(step) }
-    var pause = Pause()
+    if let step { report(step) }
+    var pause = Pause(self)
     while true {
       guard try SecretsKeyFile(dataDirectory: dataDirectory).hash == file.hash else {
         throw StartFailure("the encryption configuration was changed concurrently; try again")
@@ -125,15 +128,24 @@ public struct SecretsEncryption {
 
   /// Sleeps between polls, and prints the reasons for the wait once it gets long and whenever they change.
   private struct Pause {
+    let timeout: Duration?
+    let report: (String) -> Void
+    private let began: ContinuousClock.Instant = .now
     private var rounds: Int = 0
     private var reported: [String] = []
 
+    init(_ steps: SecretsEncryption) { (timeout, report) = (steps.timeout, steps.report) }
+
     mutating func wait(for reasons: [String]) async throws {
+      if let timeout, .now - began > timeout {
+        throw StartFailure(
+          "timed out: \(reasons.isEmpty ? "the key wasn't published" : reasons.joined(separator: "; "))")
+      }
       rounds += 1
       // Stay quiet at first: even this machine's API server needs a second.
       if rounds > 8, !reasons.isEmpty, reasons != reported {
         reported = reasons
-        printNow("Waiting: \(reasons.joined(separator: "; ")).")
+        report("Waiting: \(reasons.joined(separator: "; ")).")
       }
       try await Task.sleep(for: .milliseconds(250))
     }

@@ -33,6 +33,8 @@ public struct UpOptions: Sendable {
   public var archiveFlags: [String] = []
   /// More flags for the processes, by part.
   public var extra: [String: [String]] = [:]
+  /// The settings that were accepted but change nothing, each with the reason.
+  public var withoutEffect: [String] = []
   public var join: JoinRequest?
   /// `--virtual-ip`, unless the cluster has got it already.
   public var virtualIPSetting: String?
@@ -59,6 +61,8 @@ public struct UpOptions: Sendable {
       throw UsageFailure("--node-name may contain only letters, digits, '-' and '.', not '\(nodeName)'")
     }
   }
+
+  public var exposesStoreMetrics: Bool { flags.exposeMetrics || flags.etcdExposeMetrics }
 
   /// Whether the user gave a part this flag.
   public func overrides(_ flag: String, of part: String) -> Bool {

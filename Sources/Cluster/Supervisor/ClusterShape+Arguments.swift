@@ -48,7 +48,7 @@ extension ClusterShape {
   }
 
   private func storeMetrics(_ member: Member) -> [String] {
-    guard options.flags.exposeMetrics, member.name == members.first?.name else { return [] }
+    guard options.exposesStoreMetrics, member.name == members.first?.name else { return [] }
     return ["--listen-metrics-urls", "http://\(address.urlHost):2381"]
   }
 

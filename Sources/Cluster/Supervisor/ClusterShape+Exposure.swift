@@ -14,9 +14,11 @@ extension ClusterShape {
   var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures + metricsExposures }
 
   private var metricsExposures: [Exposure] {
-    guard options.flags.exposeMetrics else { return [] }
-    let open: [Int] = (members.isEmpty ? [] : [2_381]) + (nodes.contains { $0.slot == nil } ? [10_249] : [])
-    let guarded: [Int] = apiPorts.isEmpty ? [] : [10_257, 10_259]
+    let isAll: Bool = options.flags.exposeMetrics
+    let open: [Int] =
+      (members.isEmpty || !options.exposesStoreMetrics ? [] : [2_381])
+      + (isAll && nodes.contains { $0.slot == nil } ? [10_249] : [])
+    let guarded: [Int] = apiPorts.isEmpty || !isAll ? [] : [10_257, 10_259]
     return [(open, "anyone"), (guarded, "tokens")].filter { !$0.0.isEmpty }.map { ports, admitted in
       Exposure(part: "metrics", place: Self.place("\(address)", ports), admitted: admitted)
     }

@@ -67,6 +67,7 @@ struct LocalCluster {
       parts.append(RestoredStore(shape: shape, processes: processes, watch: history))
       parts.append(APIServers(shape: shape, processes: processes, access: api))
       parts.append(RehearsalFence(processes: processes, access: api, watch: history))
+      parts.append(SecretsKey(shape: shape))
       parts.append(ControlLoops(shape: shape, processes: processes, access: api))
     }
     parts.append(NodeIdentity(shape: shape, processes: processes, access: api))

@@ -1,5 +1,7 @@
 import ArgumentParser
+import Diagnostics
 import Linux
+import Logging
 import Machines
 import OrchestratorCommands
 import Supervisor
@@ -60,6 +62,9 @@ struct UpCommand: AsyncParsableCommand {
   @Option(parsing: .unconditionalSingleValue, help: .hidden)
   var nodeArgument: [String] = []
 
+  /// What the file of `--config` has that changes nothing.
+  @Option(help: .hidden) var withoutEffect: [String] = []
+
   @OptionGroup var emulation: EmulationFlags
   @OptionGroup var logFormat: LogFormatOption
   @OptionGroup(title: "Node") var node: RegistrationFlags
@@ -72,7 +77,11 @@ struct UpCommand: AsyncParsableCommand {
 
   func run() async throws {
     JoinCredential.hideInThisProcess()
-    let options = try UpOptions(self)
+    let options: UpOptions
+    do { options = try UpOptions(self) } catch {
+      try UpConfigFile.blameKeys(for: Array(CommandLine.arguments.dropFirst()))
+      throw error
+    }
     if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
     if machine.service {
       var arguments: [String] = Array(CommandLine.arguments.dropFirst())
@@ -80,6 +89,7 @@ struct UpCommand: AsyncParsableCommand {
       if let config { arguments.insert(contentsOf: try UpConfigFile(path: config).arguments(of: "data-dir"), at: 1) }
       return try await SystemService.install(arguments: arguments, join: options.join)
     }
+    for note in options.withoutEffect { say("warning: {note}", metadata: ["note": "\(note)"]) }
     try ServiceDisk.checkMount(of: options.directory)
     try snapshots.checkFiles()
     try Preflight.checkMachine(options)

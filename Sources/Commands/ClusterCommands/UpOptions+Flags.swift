@@ -1,9 +1,11 @@
 import ClusterPlan
 import EtcdTools
 import KubeAPI
+import Linux
 import Machines
 import OrchestratorCommands
 import Primitives
+import RequestHandlers
 import SnapshotStorage
 import StoreMember
 import Supervisor
@@ -11,14 +13,17 @@ import Supervisor
 extension UpOptions {
   /// Adds the flags that `martlet up` passes on to its parts.
   init(_ flags: UpCommand) throws {
-    try self.init(flags.machine)
+    var machine: MachineFlags = flags.machine
+    machine.dataDir = DataDirectory.spelledAsRunning(machine.dataDir)
+    try self.init(machine)
     if try flags.node.runtimeSocket() != nil, nodeCount > 1 || flags.machine.isolateNetwork {
       throw UsageFailure(
         "--container-runtime-endpoint needs one node in the machine's own network: omit --nodes and --isolate-network")
     }
     snapshotFlags = flags.snapshots.scheduleFlags
     archiveFlags = flags.snapshots.archiveFlags(dataDirectory: directory)
-    var extra = try Self.flagsByPart(flags.extraConfig)
+    let partFlags: [PartFlag] = try flags.extraConfig.map { try PartFlag($0) }
+    var extra: [String: [String]] = Dictionary(grouping: partFlags, by: \.part).mapValues { $0.flatMap(\.arguments) }
     extra["node", default: []] += try flags.nodeArgument + flags.node.arguments() + flags.upstream.arguments()
     extra["node", default: []] += try flags.shared.nodeArguments()
     virtualIPSetting = try flags.shared.virtualIPSetting()
@@ -56,6 +61,13 @@ extension UpOptions {
     if isWorker, flags.snapshots.s3.etcdS3 {
       throw UsageFailure("--etcd-s3 has no effect on a worker: give it on the control-plane machines")
     }
+    if isWorker, flags.machine.secretsEncryption {
+      throw UsageFailure("--secrets-encryption has no effect on a worker: give it on a control-plane machine")
+    }
+    guard SecretsKeyFile.ciphers.contains(flags.machine.secretsEncryptionProvider) else {
+      throw UsageFailure(
+        "--secrets-encryption-provider must be one of \(SecretsKeyFile.ciphers.joined(separator: ", "))")
+    }
     if isWorker, virtualIPSetting != nil {
       throw UsageFailure("--virtual-ip has no effect on a worker: give it on a control-plane machine")
     }
@@ -67,6 +79,12 @@ extension UpOptions {
     if let join, nodeCount > 1 || nodeCount == 0 && !join.isControlPlane {
       throw UsageFailure("a joining machine runs exactly one node; --no-node needs --control-plane")
     }
+    withoutEffect = flags.withoutEffect
+    // Machines may share their flags, so those of a part that doesn't run here aren't judged.
+    let idle: [String] =
+      (isWorker ? ["store", "apiserver", "scheduler", "controllers"] : foreignStore == nil ? [] : ["store"])
+      + (nodeCount == 0 ? ["node", "proxy", "dns", "ingress"] : flags.machine.noIngress ? ["ingress"] : [])
+    try check(partFlags.filter { !idle.contains($0.part) })
   }
 
   private static func values(of flags: [String], in words: [String]) -> [String] {
@@ -76,20 +94,24 @@ extension UpOptions {
     }
   }
 
-  private static func flagsByPart(_ texts: [String]) throws -> [String: [String]] {
-    var extra: [String: [String]] = [:]
-    for text in texts {
-      let halves = text.split(separator: ".", maxSplits: 1).map(String.init)
-      guard halves.count == 2, ClusterShape.parts.contains(halves[0]), halves[1].contains("="),
-        !halves[1].hasPrefix("-")
-      else {
-        throw UsageFailure(
-          "--extra-config must be PART.FLAG=VALUE, such as controllers.node-monitor-period=1s, not '\(text)'; "
-            + "parts are "
-            + ClusterShape.parts.joined(separator: ", "))
-      }
-      extra[halves[0], default: []].append("--" + halves[1])
+  /// Reports at once all flags that would keep a part from starting.
+  private mutating func check(_ partFlags: [PartFlag]) throws {
+    var refusals: [String] = PartFlag.refusals(of: partFlags).map { flag, message in
+      "\(flag?.title ?? "--extra-config"): \(message)"
     }
-    return extra
+    for flag in partFlags {
+      if case .withoutEffect(let reason) = flag.meaning {
+        withoutEffect.append("\(flag.title) has no effect: \(reason)")
+      }
+      // The start itself may write the files of the data directory.
+      if flag.part == "apiserver", flag.name.hasSuffix("-file") || flag.name.hasSuffix("-config"),
+        flag.value.hasPrefix("/"), !flag.value.hasPrefix(directory), !Disk.mayExist(flag.value)
+      {
+        refusals.append("\(flag.title): \(flag.value) doesn't exist")
+      }
+    }
+    guard refusals.isEmpty else {
+      throw UsageFailure(refusals.map { $0.last == "." || $0.last == "?" ? $0 : $0 + "." }.joined(separator: " "))
+    }
   }
 }

@@ -31,9 +31,11 @@ struct SchedulerCommand: AsyncParsableCommand {
   @OptionGroup var metrics: MetricsOptions
   @OptionGroup var port: SecurePortFlags
 
+  func electionSettings() throws -> LeaderElection.Settings { try election.settings(PodScheduler.election) }
+
   func run() async throws {
     noteStart()
-    let election = try election.settings(PodScheduler.election)
+    let election = try electionSettings()
     let (client, log) = try component.connect(as: "scheduler", emulating: emulation.version())
     try await port.start("kube-scheduler", usual: 10_259, metrics: metrics, client: client, log: log)
     await component.runUntilStopped {
@@ -80,9 +82,11 @@ struct ControllersCommand: AsyncParsableCommand {
   @Option(help: .init("How long nodes keep deleted local volumes (default: 72h).", valueName: "duration"))
   var volumeTrashRetention: String?
 
+  func electionSettings() throws -> LeaderElection.Settings { try election.settings(ControllerManager.election) }
+
   func run() async throws {
     noteStart()
-    let election = try election.settings(ControllerManager.election)
+    let election = try electionSettings()
     let monitoring = try monitoring.settings()
     guard manifestsDir?.isEmpty != true else { throw UsageFailure("--manifests-dir is empty") }
     let addOnObjects = try addOnObjects.commaSeparated.filter { $0 != "none" }.map { name in

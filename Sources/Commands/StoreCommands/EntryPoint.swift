@@ -17,6 +17,11 @@ public enum EntryPoint {
     BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self, CheckRestartCommand.self,
   ]
 
+  /// etcd's spellings of flags as the parser of `store` takes them, without the environment's.
+  public static func storeArguments(_ flags: [String]) throws -> [String] {
+    Array(try StoreFlags.normalise(["store"] + flags, environment: [:]).dropFirst())
+  }
+
   /// Runs the subcommand of `root` that the arguments name, after `normalise` has rewritten them.
   ///
   /// Runs on the main thread, so that the allocator is set up before a second thread exists.

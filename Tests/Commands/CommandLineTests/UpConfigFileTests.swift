@@ -11,9 +11,16 @@ import Testing
   private func options(_ text: String, _ given: String..., encoding: String.Encoding = .utf8) throws -> UpOptions {
     let folder = TestFolder()
     try #require(text.data(using: encoding)).write(to: URL(fileURLWithPath: folder.path + "/up.yaml"))
-    let arguments = try UpConfigFile.expand(["up", "--config", folder.path + "/up.yaml"] + given)
-    withExtendedLifetime(folder) {}
-    return try UpOptions(UpCommand.parse(Array(arguments.dropFirst())))
+    defer { withExtendedLifetime(folder) {} }
+    return try options(of: ["up", "--config", folder.path + "/up.yaml"] + given)
+  }
+
+  private func options(of given: [String]) throws -> UpOptions {
+    let arguments: [String] = try UpConfigFile.expand(given)
+    do { return try UpOptions(UpCommand.parse(Array(arguments.dropFirst()))) } catch {
+      try UpConfigFile.blameKeys(for: given)
+      throw error
+    }
   }
 
   @Test func keysAreFlagsAndTheCommandLineOverridesThem() throws {
@@ -75,5 +82,92 @@ import Testing
       try options("flannel-backend: wireguard-native\ntoken: secret\ndisable: coredns")
     }
     #expect(["pod-network", "token create", "kube-dns"].allSatisfy(String(describing: error).contains))
+  }
+
+  @Test func defaultsAskForNothing() throws {
+    let all: UpOptions = try options(
+      """
+      docker: false
+      rootless: False
+      debug:
+      flannel-iface: ''
+      flannel-ipv6-masq: true
+      snapshotter: overlayfs
+      bind-address: 0.0.0.0
+      service-cidr: 10.43.0.0/16
+      cluster-dns: 10.43.0.10
+      kube-apiserver-arg: [profiling=false]
+      kubelet-arg: [read-only-port=0, --anonymous-auth=false]
+      """)
+    #expect(all.extra.values.joined().isEmpty && all.withoutEffect.isEmpty)
+  }
+
+  @Test func hardeningIsAppliedAndWhatChangesNothingIsNamed() throws {
+    let all: UpOptions = try options(
+      """
+      secrets-encryption: true
+      protect-kernel-defaults: true
+      kubelet-arg: [streaming-connection-idle-timeout=5m, tls-min-version=VersionTLS13, eviction-hard=]
+      kube-proxy-arg: metrics-bind-address=0.0.0.0
+      etcd-arg: listen-metrics-urls=http://0.0.0.0:2381
+      """)
+    #expect(all.flags.secretsEncryption && all.exposesStoreMetrics)
+    #expect(all.extra["node"] == ["--tls-min-version=VersionTLS13", "--eviction-hard", ""])
+    #expect(all.extra["proxy"] == ["--metrics-bind-address=0.0.0.0"])
+    #expect(all.withoutEffect.count == 2)
+  }
+
+  @Test func eachFaultNamesItsKeyAndAllComeAtOnce() {
+    let text: String = """
+      docker: true
+      https-listen-port: many
+      tls-san: [a_b]
+      kubelet-arg: [cpu-manager-policy=static, no-such=1, eviction-hard=much, max-pods=9, bridge=a/b]
+      kube-apiserver-arg: [enable-admission-plugins=AlwaysDeny, token-auth-file=/no/such/file, request-timeout=soon]
+      kube-scheduler-arg: tls-cipher-suites=NONE
+      etcd-arg: heartbeat-interval=often
+      """
+    let message: String = String(describing: #expect(throws: (any Error).self) { try options(text) })
+    let expected: [String] = [
+      "\"docker\"", "\"https-listen-port\"", "\"tls-san\"", "\"kubelet-arg\": node.cpu-manager-policy",
+      "\"kubelet-arg\": node.no-such", "node.eviction-hard", "node.bridge", "AlwaysDeny", "/no/such/file",
+      "apiserver.request-timeout", "\"kube-scheduler-arg\"", "\"etcd-arg\"",
+    ]
+    #expect(expected.filter { !message.contains($0) } == [], "\(message)")
+    #expect(!message.contains("max-pods"))
+  }
+
+  @Test func flagsThatNeedEachOtherAreJudgedTogether() throws {
+    let soft: String = "kubelet-arg: [eviction-soft=memory.available<1Gi"
+    #expect(try options(soft + ", eviction-soft-grace-period=memory.available=1m]").extra["node"]?.count == 2)
+    #expect(throws: (any Error).self) { try options(soft + "]") }
+    #expect(try options(soft + "]", "--no-node").nodeCount == 0)
+  }
+
+  @Test func aKubeletConfigurationBecomesFlags() throws {
+    let folder: TestFolder = TestFolder()
+    func node(_ fields: String) throws -> [String]? {
+      try "kind: KubeletConfiguration\n\(fields)".write(toFile: folder.path + "/k", atomically: false, encoding: .utf8)
+      return try options("kubelet-arg: config=\(folder.path)/k").extra["node"]
+    }
+    #expect(try node("maxPods: 9\nshutdownGracePeriod: 30s") == ["--max-pods=9", "--shutdown-grace-period=30s"])
+    #expect(
+      String(describing: #expect(throws: (any Error).self) { try node("podsPerCore: 2") }).contains("podsPerCore"))
+  }
+
+  @Test func dropInFilesReplaceOrAppend() throws {
+    let folder: TestFolder = TestFolder()
+    let path: String = folder.path + "/up.yaml"
+    try FileManager.default.createDirectory(atPath: path + ".d", withIntermediateDirectories: false)
+    let files: [String: String] = [
+      "": "node-label: a=1\nmax-pods: 5", ".d/1.yaml": "node-label+: [b=2]\nmax-pods: 6", ".d/2.yml": "max-pods: 7",
+      ".d/3.yaml.bak": "max-pods: 8",
+    ]
+    for (name, text) in files { try text.write(toFile: path + name, atomically: false, encoding: .utf8) }
+    #expect(
+      try options(of: ["up", "--config", path]).extra["node"] == [
+        "--node-labels=a=1", "--node-labels=b=2", "--max-pods=7",
+      ])
+    withExtendedLifetime(folder) {}
   }
 }

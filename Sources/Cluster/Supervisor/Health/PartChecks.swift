@@ -66,6 +66,7 @@ extension IngressSockets { var checks: [MachineCheck] { [] } }
 /// These parts serve nothing once they have started.
 extension MemberIdentity { var checks: [MachineCheck] { [] } }
 extension NodeIdentity { var checks: [MachineCheck] { [] } }
+extension SecretsKey { var checks: [MachineCheck] { [] } }
 extension KeyOrders { var checks: [MachineCheck] { [] } }
 extension RestoredStore { var checks: [MachineCheck] { [] } }
 extension RehearsalFence { var checks: [MachineCheck] { [] } }

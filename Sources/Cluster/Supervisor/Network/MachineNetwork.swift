@@ -12,6 +12,11 @@ public enum MachineNetwork {
 
   static var addresses: [IPAddress] { Machine.addresses() }
 
+  /// The addresses of an interface that a node can have.
+  public static func addresses(on interface: String, isV6: Bool) -> [IPAddress] {
+    usable(isV6: isV6).filter { $0.interface == interface && !$0.address.isLinkLocal }.map(\.address)
+  }
+
   /// The machine's addresses of one family, except loopback addresses, those of cluster bridges, and temporary or
   /// tentative IPv6 addresses.
   private static func usable(isV6: Bool) -> [LocalAddresses.Entry] {
