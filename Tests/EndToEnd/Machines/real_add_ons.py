@@ -16,6 +16,7 @@ from api import APIError, is_ready
 from cases.case import NAMESPACE, Case, run_back
 from cluster import Build
 from harness import Failure, wait_until
+from testkit import skips
 
 RBAC = "rbac.authorization.k8s.io"
 
@@ -144,7 +145,7 @@ class RealAddOns(Case):
         self.sql(replica["metadata"]["name"], "create table orders as select generate_series(1, 1000)")
         lost = next(host for host in self.workers if host.name == leader["spec"]["nodeName"])
         wait_until("Patroni has recorded the synchronous replica", lambda: replica["metadata"]["name"] in self.first.kubectl(
-            "get", "endpoints", "-n", NAMESPACE, "patroni-sync", "-o", "jsonpath={.metadata.annotations.sync_standby}").output)
+            "get", "endpoints", "-n", NAMESPACE, "patroni-sync", "-o", "jsonpath={.metadata.annotations.sync_standby}", check=False).output)
         lost.machine.lose_power()
         until("the new leader has every row", replica, "select count(*), pg_is_in_recovery() from orders", "1000|f")
         lost.machine.power_on()
@@ -155,4 +156,4 @@ class RealAddOns(Case):
 if __name__ == "__main__":
     harness.go_outside()
     Case.build, RealAddOns.layers = Build(Path(sys.argv[1]).resolve()), Path(sys.argv[2]).resolve()
-    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], defaultTest="RealAddOns", verbosity=2)
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], defaultTest="RealAddOns", testRunner=skips.Runner, verbosity=2)
