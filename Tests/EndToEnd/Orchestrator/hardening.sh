@@ -37,7 +37,7 @@ check 1.2.3 forbidden created "$(k create -f - --dry-run=server <<<'{"apiVersion
 own=(--kubeconfig "$(echo "$data"/node-*.kubeconfig)")
 check 1.2.6-1.2.8 '^403 no$' '^[0-9]+ (yes|no)$' \
   "$(status "$api/api/v1/secrets") $(k "${own[@]}" auth can-i delete secrets | cut -d ' ' -f 1)"
-check 1.2.9 /dev/null 'EventRateLimit is not supported' "$(refusal --enable-admission-plugins EventRateLimit)"
+check 1.2.9 EventRateLimit apiserver "$(arguments apiserver)"
 check 1.2.10 'AlwaysAdmit is not supported' /dev/null "$(refusal --enable-admission-plugins AlwaysAdmit)"
 check 1.2.11 Always IfNotPresent \
   "$(k run probe --image busybox:1 --dry-run=server -o 'jsonpath={..imagePullPolicy}')"

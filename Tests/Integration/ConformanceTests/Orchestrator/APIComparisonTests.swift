@@ -11,6 +11,10 @@ struct APIComparisonTests {
     try run("odd_fields.py")
   }
 
+  @Test func `an admission configuration has the same effects as in kube-apiserver`() throws {
+    try run("admission_files.py")
+  }
+
   private func run(_ name: String) throws {
     let script = Peers.repository + "/Tests/EndToEnd/APIComparison/" + name
     let (python, martlet) = (try #require(Peers.python), try #require(Peers.martlet))
