@@ -43,7 +43,6 @@ struct APIServerIdentityFlags: ParsableArguments {
 
   // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
   @Option(help: .hidden) var allowPrivileged = "true"
-  @Option(help: .hidden) var enableAggregatorRouting: Bool = true
   @Option(help: .hidden) var enableAdmissionPlugins: [String] = []
 
   /// The admission plugins that are always on, from the version that has them.
