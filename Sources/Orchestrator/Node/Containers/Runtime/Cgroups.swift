@@ -71,6 +71,15 @@ public enum Cgroups: String, Sendable {
     try Disk.setIfPresent(Self.root + path + "/memory.swap.max", to: "0")
   }
 
+  /// Counts a new container's CPU time where `cpuacct` is a hierarchy of its own, which crun joins only since 0.19.
+  func countCPUTime(_ path: String, pid: pid_t) {
+    let directory: String = Self.root + "/cpuacct" + path
+    guard self == .version1 || self == .hybrid, !Disk.exists(directory), Disk.exists(Self.root + "/cpuacct/tasks")
+    else { return }
+    try? Disk.makeDirectories(directory)
+    try? Disk.setIfPresent(directory + "/cgroup.procs", to: "\(pid)")
+  }
+
   /// Kills every process in the cgroup and those below it. The last resort, where no shim is left to ask.
   func killAll(_ path: String) {
     for directory in directories(path) { Self.killTree(directory) }

@@ -159,6 +159,7 @@ extension Shim {
     guard let pid = Disk.readLine(pidFile).flatMap({ pid_t($0) }) else {
       throw RuntimeError(.startFailed, "crun left no process id")
     }
+    self.record.cgroups.countCPUTime(record.cgroupPath, pid: pid)
     // Synced before the start: after a power loss it tells that the container may have run.
     try Disk.write(ProcessIdentity(pid).json, to: SandboxFiles.process(directory))
     let process = try SystemError.check(clinux_pidfd_open(pid), "open process", "\(pid)")
