@@ -318,7 +318,8 @@ struct HostPortTests {
     #expect(!scripts[0].contains("ip6") && !scripts[0].contains("tcp . 2"))
     #expect(scripts[1].contains("ip martlet-hostports anywhere { tcp . 1 : 10.244.0.5 . 80 }"))
     #expect(scripts[1].contains("ip6 martlet-hostports anywhere { tcp . 2 : fd00::5 . 80 }"))
-    #expect(scripts[1].contains("ip6 martlet-hostports addressed { 2001:db8::1 . tcp . 3 : fd00::5 . 80 }"))
+    #expect(scripts[1].contains("ports ip6 daddr 2001:db8::1 meta l4proto tcp th dport 3 meta mark set"))
+    #expect(scripts[1].contains(" dnat to [fd00::5]:80\n"))
     #expect(scripts[2].hasSuffix("delete table ip6 martlet-hostports\n"))
   }
 

@@ -165,12 +165,11 @@ public actor HostPortTable {
     for pod in pods {
       guard let own = pod.addresses.first(where: { IPFamily($0) == ip }) else { continue }
       for port in pod.ports where port.family == ip {
-        let target = "\(own) . \(port.containerPort)"
-        let key = "\(port.transport.rawValue) . \(port.port)"
         if let address = port.singleAddress {
-          addressed["\(address) . \(key)"] = target
+          let match: String = "\(ip) daddr \(address) meta l4proto \(port.transport.rawValue) th dport \(port.port)"
+          addressed[match] = (ip == .v6 ? "[\(own)]" : "\(own)") + ":\(port.containerPort)"
         } else {
-          anywhere[key] = target
+          anywhere["\(port.transport.rawValue) . \(port.port)"] = "\(own) . \(port.containerPort)"
         }
         hairpins.insert("\(own) . \(own)")
       }
@@ -187,21 +186,15 @@ public actor HostPortTable {
     container(
       "map", "anywhere", "inet_proto . inet_service : \(address) . inet_service",
       anywhere.map { "\($0.key) : \($0.value)" })
-    container(
-      "map", "addressed", "\(address) . inet_proto . inet_service : \(address) . inet_service",
-      addressed.map { "\($0.key) : \($0.value)" })
     container("set", "hairpin", "\(address) . \(address)", Array(hairpins))
     // Older kernels don't take a map for a set.
     container("set", "anywhereKeys", "inet_proto . inet_service", Array(anywhere.keys))
-    container("set", "addressedKeys", "\(address) . inet_proto . inet_service", Array(addressed.keys))
     if ip == .v4 { lines += LoopbackRouting.guardChain(in: table) }
     let mark = "meta mark set meta mark or 0x8000"
+    lines += ["add chain \(table) ports", "add rule \(table) ports fib daddr type != local return"]
+    // These are rules, because nft 0.9.8 refuses a map whose keys have more parts than its values.
+    lines += addressed.map { "add rule \(table) ports \($0.key) \(mark) dnat to \($0.value)" }.sorted()
     lines += [
-      "add chain \(table) ports",
-      "add rule \(table) ports fib daddr type != local return",
-      "add rule \(table) ports \(ip) daddr . meta l4proto . th dport @addressedKeys \(mark)",
-      "add rule \(table) ports meta l4proto { tcp, udp, sctp } dnat \(ip) addr . port to "
-        + "\(ip) daddr . meta l4proto . th dport map @addressed",
       // The machine's resolver listens at 127.0.0.53.
       "add rule \(table) ports \(ip) daddr \(ip == .v6 ? IPFamily.unroutableV6 : "127.0.0.2-127.255.255.255") return",
       "add rule \(table) ports meta l4proto . th dport @anywhereKeys \(mark)",
