@@ -57,7 +57,7 @@ public enum NftCommand {
   /// The path of nft; nil if it isn't installed.
   public static let path: String? = {
     let places = ["/usr/sbin/nft", "/sbin/nft", "/usr/bin/nft", "/usr/local/sbin/nft"]
-    return places.first { access($0, X_OK) == 0 }
+    return places.first { access($0, X_OK) == 0 } ?? Executable.find("nft")
   }()
 
   private static func runBlocking(_ script: String, keepsOutput: Bool) throws -> String {
