@@ -1,6 +1,6 @@
 """The steps of stock_machines.py. A step fails by raising an exception. Any subset of them works, in this order."""
 
-from . import confinement, containerd, firewalls, huge_pages, nfs, resources, starts
+from . import confinement, containerd, firewalls, huge_pages, neighbours, nfs, resources, starts
 from .bench import Bench
 from .lan import serve_lan
 from .paths import check_paths
@@ -10,6 +10,7 @@ from .virtual_machine import VirtualMachine
 STEPS_ALONE = {"up": starts.up, "doctor": starts.doctor, "clock": starts.clock}
 STEPS = {
     "paths": check_paths, "limits": resources.limits, "scores": resources.scores, "reservations": resources.reservations,
+    "weight": neighbours.weight, "needrestart": neighbours.needrestart,
     "terminals": resources.terminals, "nfs": nfs.volumes, "config": starts.config,
     "reboot": starts.reboot, "power-cut": starts.power_cut,
     "apparmor": confinement.apparmor, "userns": confinement.user_namespaces,

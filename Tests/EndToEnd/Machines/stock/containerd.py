@@ -24,6 +24,8 @@ def systemd_driver(bench: Bench) -> None:
             "containerID"].startswith("containerd://") and bench.in_pod(name, "hostname"))
     limits = bench.vm.run("systemctl daemon-reload; cd /sys/fs/cgroup/martlet.slice; cat cpu.weight */pids.max")
     expect("the slices' limits", limits.split(), ["30", "90", "90"])
+    bench.start("--container-runtime-endpoint=/run/containerd/containerd.sock")
+    eventually("the slice has the weight of all CPUs", lambda: bench.vm.run("cat /sys/fs/cgroup/martlet.slice/cpu.weight") == "39")
     check_paths(bench)
     resources.limits(bench)
     resources.terminals(bench)

@@ -117,5 +117,5 @@ def reservations(bench: Bench) -> None:
     expect("a pod that outgrows the allocatable", bench.wait_for_pod("grows", "Failed").get("reason"), "Evicted")
     bench.kubectl("delete", "pod", "large", "forks", "grows")
     bench.start()
-    eventually("the limits have gone with the flags", lambda: parent_has(100, "max", "max"))
+    eventually("the limits have gone with the flags", lambda: parent_has(39, "max", "max"))
     expect("the other pods", [bench.status(name)["phase"] for name in ("client", "near")], ["Running"] * 2)
