@@ -14,10 +14,12 @@ extension LocalCluster {
   /// The most problems of the pods' network that a greeting lists.
   private static let listedProblems: Int = 5
 
-  func greet(after duration: Duration, problems: [String]) async {
+  /// - Parameter sick: why nodes can start no pod.
+  func greet(after duration: Duration, problems: [String], sick: [String]) async {
     guard LogFormat.current != .text else {
-      return LogLines.standardOutput.output(await greeting(after: duration, problems: problems) + "\n")
+      return LogLines.standardOutput.output(await greeting(after: duration, problems: problems, sick: sick) + "\n")
     }
+    for problem in sick { say("warning: a node is not Ready: {problem}", metadata: ["problem": "\(problem)"]) }
     for problem in problems.prefix(Self.listedProblems) {
       say("warning: the pods' network has a problem: {problem}", metadata: ["problem": "\(problem)"])
     }
@@ -37,13 +39,19 @@ extension LocalCluster {
     if !shape.isWorker {
       (metadata["kubeconfig"], metadata["endpoints"]) = ("\(shape.kubeconfig)", "\(shape.endpoints)")
     }
+    guard sick.isEmpty else { return say("The machine has started, with a node that is not Ready", metadata: metadata) }
     say(shape.isWorker ? "The node is ready" : "The cluster is ready", metadata: metadata)
   }
 
-  private func greeting(after duration: Duration, problems: [String]) async -> String {
-    var headline = "The \(shape.isWorker ? "node" : "cluster") is ready (\(rounded(duration / .seconds(1))) s)"
+  private func greeting(after duration: Duration, problems: [String], sick: [String]) async -> String {
+    let subject: String =
+      sick.isEmpty ? (shape.isWorker ? "node" : "cluster") : (shape.isWorker ? "node agent" : "control plane")
+    var headline = "The \(subject) is ready (\(rounded(duration / .seconds(1))) s)"
     if shape.history.claim.isRehearsal { headline += " as a REHEARSAL" }
-    if !problems.isEmpty {
+    if !sick.isEmpty {
+      headline += ", but the node is not:\n\n" + sick.map { "  \($0)\n" }.joined()
+      headline += "\nThe node keeps checking; 'martlet doctor' shows all findings"
+    } else if !problems.isEmpty {
       headline += ", but the pods' network is not:\n\n"
       headline += problems.prefix(Self.listedProblems).map { "  \($0)\n" }.joined()
       headline += "\nThe node keeps checking; 'martlet doctor' shows all findings"

@@ -90,8 +90,15 @@ struct LocalCluster {
       await reporter.waitForFirstRecords()
       try history.check()
       if shape.history.claim.isRehearsal { shape.warn(shape.advice.rehearsal) }
-      await greet(after: .now - began, problems: problems)
-      Readiness.notify("READY=1")
+      let nodes: SickNodes = SickNodes(names: shape.nodes.map(\.name), client: try? api.client())
+      let sick: [String] = (try? await nodes.problems()) ?? []
+      await greet(after: .now - began, problems: problems, sick: sick)
+      if sick.isEmpty { Readiness.notify("READY=1") }
+      let isWorker: Bool = shape.isWorker
+      let recovery: Task<Void, Never>? = sick.first.map { problem in
+        Task { await nodes.notifyOnRecovery(from: problem, isWorker: isWorker) }
+      }
+      defer { recovery?.cancel() }
       onReady()
       defer {
         say("stopping")

@@ -22,6 +22,8 @@ final class Nodes: Part {
   /// The processes that have yet to report that they serve.
   private var starting: [(process: ManagedProcess, socket: NotifySocket)] = []
   private var podCIDRs: [String: [CIDR]] = [:]
+  /// A time before the agents' start, in seconds since 1970.
+  private let launched: Int64 = Int64(time(nil))
 
   init(shape: ClusterShape, processes: ProcessTable, access: APIAccess, networks: NodeNetworks) {
     (self.shape, self.processes, self.access, self.networks) = (shape, processes, access, networks)
@@ -61,10 +63,18 @@ final class Nodes: Part {
     let api = try access.client()
     for node in shape.nodes {
       func cause() async -> String? { await lastWords(of: node, api) }
-      try await processes.wait("node \(node.name)", shape.network.usesCNI ? "registered" : "ready", cause: cause) {
+      var isSick: Bool = false
+      try await processes.wait(
+        "node \(node.name)", shape.network.usesCNI || isSick ? "registered" : "ready", cause: cause
+      ) {
         guard let view = await find(node) else { return false }
-        // The network add-on is installed through the running cluster.
-        if shape.network.usesCNI { return await access.isRenewed(node.name, in: "kube-node-lease") }
+        // The condition may be the previous agent's, from before the operator removed the cause.
+        let heartbeat: Int64 = view.condition("Ready")?["lastHeartbeatTime"].timestamp?.secondsSinceEpoch ?? 0
+        isSick = SickNodes.problem(of: view) != nil && heartbeat >= launched
+        // The network add-on is installed through the running cluster. The greeting reports a sick node.
+        if shape.network.usesCNI || isSick {
+          return await access.isRenewed(node.name, in: "kube-node-lease")
+        }
         // New nodes are tainted until the controllers have seen that they are ready.
         guard view.isReady, !view.taints.contains(where: { $0["key"] == "node.kubernetes.io/not-ready" }) else {
           return false

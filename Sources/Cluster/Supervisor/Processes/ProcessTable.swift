@@ -74,7 +74,7 @@ final class ProcessTable {
   ///   - cause: explains a long wait whose cause lies on this machine.
   ///   - isNeeded: the wait ends silently once this is false.
   func wait(
-    _ what: String, _ detail: String, cause: () async -> String? = { nil },
+    _ what: String, _ detail: @autoclosure () -> String, cause: () async -> String? = { nil },
     while isNeeded: @autoclosure () -> Bool = true, _ isReady: () async -> Bool
   ) async throws {
     let began = ContinuousClock.now
@@ -124,7 +124,7 @@ final class ProcessTable {
     say(
       "{part} {detail} ready after {seconds} s",
       metadata: [
-        "msg": "a part is ready", "part": "\(what.padded(to: width))", "detail": "\(detail.padded(to: width))",
+        "msg": "a part is ready", "part": "\(what.padded(to: width))", "detail": "\(detail().padded(to: width))",
         "seconds": "\(rounded(taken))",
       ])
   }
