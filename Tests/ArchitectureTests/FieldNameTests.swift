@@ -39,7 +39,7 @@ import Testing
     "memory.availableBytes", "memory.workingSetBytes", "cpu.time", "cpu.window", "cpu.usageNanoCores", "podRef.uid",
     "podRef.namespace",
     // OCI images and runtimes
-    "unified.cpu.weight",
+    "unified.cpu.weight", "process.cwd",
     "process.env", "linux.devices", "linux.resources", "resources.devices",
     "rootfs.diff_ids", "platform.os", "platform.architecture", "user.additionalGids", "memory.limit", "cpu.shares",
     "cpu.quota", "cpu.period", "config.Volumes", "process.user",

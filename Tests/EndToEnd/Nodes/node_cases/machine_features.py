@@ -1,6 +1,5 @@
 """What depends on the machine and on its crun. Tests/Long/crun-versions runs these on the oldest and the newest."""
 
-from api import is_ready
 from harness import Failure, wait_until
 from node_case import NodeCase, container, only
 
@@ -63,15 +62,16 @@ class MachineFeatures(NodeCase):
     @only("embedded")
     def test_a_node_is_not_ready_until_crun_and_its_disk_can_run_pods(self):
         node = self.own_node()
-        runtime = node.data / "node/runtime"
+        runtime = node.data / "runtime"
         node.write("/usr/local/sbin/crun", "#!/bin/sh\necho libyajl is missing >&2; exit 127\n", "755")
         node.sh(f"""mkdir -p low up work {runtime}
                     mount -t overlay -o lowerdir=low,upperdir=up,workdir=work overlay {runtime}""")
         node.start(wait=False)
         wait_until("the node names crun", lambda: "libyajl is missing" in self.ready_message(node), tolerate=(Failure, KeyError))
+        node.service.wait_for_text("can start no pod: crun doesn't run")
         node.sh("rm /usr/local/sbin/crun; ln -s $(command -v crun) /usr/local/sbin/crun")
         wait_until("the node names the disk", lambda: "can't carry overlayfs" in self.ready_message(node))
         self.assertIn("can't carry overlayfs", node.sh(f"martlet doctor kernel --data-dir {node.data} 2>&1", check=False))
-        node.sh(f"umount {runtime}; mkdir {runtime}/sandboxes")
-        wait_until("the node is ready", lambda: is_ready(node.get()))
+        node.sh(f"umount --lazy {runtime}; mkdir {runtime}/sandboxes")
+        node.start()
         self.assertEqual(self.run_pod("first", node, container("echo ran")), "ran\n")
