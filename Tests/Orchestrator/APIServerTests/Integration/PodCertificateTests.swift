@@ -187,7 +187,8 @@ private struct Cases {
     try await grant(["sign"], ["signers"], names: ["a.io/b"])
     // No role lets a node answer a request.
     try await expect(403, "unexpected operation UPDATE") { try await write(good, by: node) }
-    _ = try await write(good)
+    let stored: Value = try await write(good)
+    #expect(stored["status"]["conditions"][0]["message"] == "")
     _ = try await write(good)
     try await expect(422, "immutable after") { try await write(issued(to: key)) }
   }

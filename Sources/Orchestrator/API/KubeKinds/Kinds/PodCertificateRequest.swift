@@ -14,6 +14,13 @@ struct PodCertificateRequestStrategy: ResourceStrategy {
   private static let outcomes: [String] = ["Issued", "Denied", "Failed"]
   private static let uidBytes: Int = 128
 
+  /// Kubernetes returns an empty message for a missing one. Typed clients require it, and send it back.
+  func applyDefaults(_ request: inout Value) {
+    for index in request["status"]["conditions"].elements.indices {
+      request["status"]["conditions"][index].setDefault("message", to: "")
+    }
+  }
+
   func validate(_ request: Value) -> [FieldError] {
     let (spec, path): (Value, FieldPath) = (request["spec"], FieldPath("spec"))
     let signer: SignerName = SignerName(spec["signerName"])
