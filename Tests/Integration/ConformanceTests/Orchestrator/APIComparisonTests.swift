@@ -7,6 +7,10 @@ struct APIComparisonTests {
     try run("compare.py")
   }
 
+  @Test func `trust bundles and requests for pod certificates get kube-apiserver's responses`() throws {
+    try run("pod_certificates.py")
+  }
+
   @Test func `odd names and numbers in the samples' fields shape no URL, and stop no controller`() throws {
     try run("odd_fields.py")
   }
