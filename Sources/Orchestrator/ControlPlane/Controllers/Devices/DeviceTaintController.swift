@@ -14,12 +14,16 @@ final class DeviceTaintController: Sendable {
   private let caches: DeviceCaches
   private let queue: WorkQueue<ObjectKey>
   private let reporter: DeviceTaintRuleReporter
+  private let events: EventRecorder
   /// By claim, the uids of the pods whose toleration is running out.
   private let waiting: Mutex<[ObjectKey: Set<String>]> = Mutex([:])
 
   init(_ context: ControllerContext, _ caches: DeviceCaches) {
     (self.context, self.caches, queue) = (context, caches, caches.makeClaimQueue(context))
     reporter = DeviceTaintRuleReporter(context, caches)
+    events = EventRecorder(client: context.client, log: context.log) { [version = context.client.servedVersion] _ in
+      version.has(.draDeviceTaintRules) ? "device-taint-eviction-controller" : "taint-eviction-controller"
+    }
     caches.rules.addHandler { [queue] change in
       if case .updated(let old, let new) = change, old["spec"] == new["spec"] { return }
       for rule in change.versions.map(DeviceTaintRuleView.init) where rule.evicts {
@@ -104,7 +108,7 @@ final class DeviceTaintController: Sendable {
     let due: [DeviceTaintRuleView] = rules.filter { $0.seconds == 0 }.map(\.rule)
     guard try await isStillDue(claim, rules: due, slices: bySlices == 0 ? slices : []) else { return Recheck.request() }
     for pod in pods {
-      context.events.record(pod.object, .normal, reason: Self.eventReason, message: "Marking for deletion")
+      events.record(pod.object, .normal, reason: Self.eventReason, message: "Marking for deletion")
       do {
         try await context.client.disrupt(
           pod, reason: "DeletionByDeviceTaintManager", message: "Device Taint manager: deleting due to NoExecute taint")
@@ -140,7 +144,7 @@ final class DeviceTaintController: Sendable {
     }
     guard !spared.isEmpty, context.client.servedVersion.has(.draDeviceTaintRules) else { return }
     for pod in claim.runningPods(in: context.informer(.pods)) where spared.contains(pod.uid) {
-      context.events.record(pod.object, .normal, reason: Self.eventReason, message: "Cancelling deletion")
+      events.record(pod.object, .normal, reason: Self.eventReason, message: "Cancelling deletion")
     }
   }
 }
