@@ -16,7 +16,7 @@ import Testing
     "spec.names", "spec.versions", "spec.group", "spec.scope", "spec.conversion", "names.kind", "names.plural",
     "status.acceptedNames", "status.storedVersions", "schema.openAPIV3Schema", "subresources.scale",
     "subresources.status", "properties.metadata", "webhook.clientConfig", "webhook.conversionReviewVersions",
-    "spec.preserveUnknownFields", "conversion.webhook", "conversion.strategy",
+    "spec.preserveUnknownFields", "conversion.webhook", "conversion.strategy", "names.shortNames",
     // The verdict
     "nodes.silent", "nodes.total",
     // APIService, ServiceCIDR, IPAddress

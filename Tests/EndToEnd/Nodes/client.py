@@ -16,6 +16,7 @@ KINDS |= {
     "ResourceClaim": ("apis/resource.k8s.io/v1", "resourceclaims"),
     "ResourceClaimTemplate": ("apis/resource.k8s.io/v1", "resourceclaimtemplates"),
     "ResourceSlice": ("apis/resource.k8s.io/v1", "resourceslices"),
+    "DeviceTaintRule": ("apis/resource.k8s.io/v1", "devicetaintrules"),
     "CSIDriver": ("apis/storage.k8s.io/v1", "csidrivers"),
     "CSINode": ("apis/storage.k8s.io/v1", "csinodes"),
     "StorageClass": ("apis/storage.k8s.io/v1", "storageclasses"),

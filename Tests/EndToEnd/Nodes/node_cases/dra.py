@@ -275,3 +275,26 @@ class DynamicResources(NodeCase):
         self.wait_for_event("user", "DeviceTaintManagerEviction")
         wait_until("the pod's claim is gone", lambda: list(self.claims()) == ["tolerant"])
         self.assertNotIn("deletionTimestamp", self.pod("tolerant")["metadata"])
+
+    @only(*MARTLET)
+    def test_a_taint_rule_previews_and_then_evicts(self):
+        driver = Driver(self, self.node(), "ab")
+        self.start_user("tainted", driver, "a")
+        self.start_user("other", driver, "b")
+        self.wait_for_pod("tainted")
+        self.wait_for_pod("other")
+
+        def message():
+            return self.api.get("DeviceTaintRule", driver.name)["status"].get("conditions", [{"message": ""}])[0]["message"]
+
+        self.api.apply(manifest("DeviceTaintRule", driver.name, spec={
+            "deviceSelector": {"driver": driver.name, "device": "a"}, "taint": {"key": "repair", "effect": "None"}}))
+        self.addCleanup(self.api.delete, "DeviceTaintRule", driver.name)
+        wait_until("the rule has a preview", lambda: "1 pod would be evicted in 1 namespace" in message())
+        self.api.patch("DeviceTaintRule", driver.name, {"spec": {"taint": {"effect": "NoExecute"}}})
+        wait_until("the pod is evicted", lambda: message() == "1 pod evicted since starting the controller.")
+        self.create_pod("next", driver.node, user("new"), resourceClaims=[self.claim("new", driver.request("one", "a"))])
+        self.wait_for_event("next", "FailedScheduling", "untolerated taint repair")
+        self.api.patch("DeviceTaintRule", driver.name, {"spec": {"taint": {"effect": "None"}}})
+        self.wait_for_pod("next")
+        self.assertNotIn("deletionTimestamp", self.pod("other")["metadata"])

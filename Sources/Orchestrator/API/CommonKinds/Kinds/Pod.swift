@@ -92,8 +92,8 @@ struct PodStrategy: VersionedStrategy {
     standardPrepareForUpdate(&pod, from: old)
   }
 
-  /// A status keeps the claims that it leaves out. Only an empty value clears them: the scheduler sends one if it moves
-  /// an unbound pod to a node where a device plug-in serves its extended resources.
+  /// A status keeps the claims that it leaves out. An empty `extendedResourceClaimStatus` clears that field: the
+  /// scheduler sends one if it moves an unbound pod to a node where a device plug-in serves its extended resources.
   private static func keepClaims(of pod: inout Value, from old: Value) {
     let extended: String = "extendedResourceClaimStatus"
     for key in ["resourceClaimStatuses", extended] {
