@@ -94,6 +94,13 @@ import Testing
     #expect(world.replicas == 1)
   }
 
+  @Test func `a controller that has missed the raise goes by the autoscaler's generation`() {
+    var autoscaler: Value = World().autoscaler
+    #expect(ScaledToZero.rules(for: autoscaler, served: .v136).has(.hpaScaleToZero))
+    autoscaler["metadata"].remove("generation")
+    #expect(ScaledToZero.rules(for: autoscaler, served: .v136) == .v136)
+  }
+
   @Test func `older versions write none of the new fields`() {
     var world: World = World()
     world.version = .v136

@@ -31,7 +31,7 @@ final class ClusterState: @unchecked Sendable {
   /// By kind.
   private(set) var objects: [String: [ObjectKey: Value]] = [:]
   private var versions: [String: [Write]] = [:]
-  /// When an operator began to raise the cluster to the newest version; zero if it was founded so, nil while it is older.
+  /// When the raise to the newest version began; zero if the cluster was founded at it, nil while it is older.
   var newestSince: Duration?
 
   /// Events and nodes' Leases are most of the writes, and no check reads them.

@@ -16,7 +16,7 @@ enum Autoscaling {
       [
         "scaleTargetRef": ["apiVersion": "apps/v1", "kind": "Deployment", "name": Value(app)],
         "minReplicas": 0, "maxReplicas": 3, "behavior": ["scaleDown": ["stabilizationWindowSeconds": pick(0, 0, 20)]],
-        "metrics": [["type": "External", "external": ["metric": ["name": "queue"], "target": target]]],
+        "metrics": [["type": "External", "external": ["metric": ["name": "backlog"], "target": target]]],
       ])
     autoscaler["metadata"]["annotations"][demandKey] = "0"
     return autoscaler

@@ -278,7 +278,7 @@ package enum AutoscalerConversion {
     return new
   }
 
-  /// Kubernetes writes an annotation's metrics with the flat fields of the first version. Other metrics stay as they are.
+  /// Kubernetes writes an annotation's metrics with the flat fields of the first version. Others stay as they are.
   private static func renewed(_ metric: Value) -> Value {
     var metric: Value = metric
     for member in metric.members where member.value.object != nil && !member.value["target"].has("type") {

@@ -106,7 +106,8 @@ struct AutoscalerController: Sendable {
   private static func scaleTarget(
     of stored: inout Value, _ key: ObjectKey, _ context: ControllerContext, _ memory: Memory
   ) async throws -> AutoscalerPlan? {
-    let (autoscaler, served): (Value, KubernetesVersion) = (stored, context.client.servedVersion.current)
+    let autoscaler: Value = stored
+    let served: KubernetesVersion = ScaledToZero.rules(for: autoscaler, served: context.client.servedVersion.current)
     let reference = autoscaler["spec"]["scaleTargetRef"]
     let (version, kind) = (reference["apiVersion"].string ?? "v1", reference["kind"].string ?? "")
     guard let target = try await context.workloadType(apiVersion: version, kind: kind) else {

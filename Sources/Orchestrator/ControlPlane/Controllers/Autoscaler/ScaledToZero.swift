@@ -16,6 +16,13 @@ enum ScaledToZero {
   /// How long an announcement outlasts a write of the target whose outcome is unknown. Requests time out much sooner.
   private static let announcementTime: Duration = .seconds(300)
 
+  /// The version whose rules an autoscaler gets. The controllers learn of a raise some seconds late, and must not scale
+  /// to zero without the condition meanwhile. Only a version that has it gives an autoscaler a generation.
+  static func rules(for autoscaler: Value, served: KubernetesVersion) -> KubernetesVersion {
+    let needsCondition: Bool = autoscaler["spec"]["minReplicas"] == 0 && AnyObjectView(autoscaler).generation > 0
+    return needsCondition ? max(served, Feature.hpaScaleToZero.since) : served
+  }
+
   static func holds(for autoscaler: Value) -> Bool { AnyObjectView(autoscaler).condition(type)?["status"] == "True" }
 
   /// Whether a target that has pods may still reach zero by an earlier write.

@@ -2,7 +2,7 @@ import KubeAPI
 
 /// A bound claim's condition `Unused`, whose `lastTransitionTime` says since when no pod has needed the claim.
 ///
-/// Unlike the protection from deletion, it counts pods that wait for a node, and doesn't count those that have finished.
+/// Unlike the protection from deletion, it counts pods that wait for a node, and not those that have finished.
 enum ClaimUsage {
   private static let type: String = "Unused"
 

@@ -70,7 +70,7 @@ struct StatefulSetRules: WorkloadRules {
     }
     guard spec["updateStrategy"]["type"] != "OnDelete", !Self.isBelowPartition(pod, spec), !pod.hasTemplate(of: spec)
     else { return false }
-    // Since 1.37 a parallel update replaces unavailable pods at once, and a limit of one also counts the lower ordinals.
+    // Since 1.37 a parallel update replaces unavailable pods at once, and a limit of one also counts lower ordinals.
     if past.state.newestSince != nil, !isOrdered(spec), past.mayBeUnavailable(pod, spec) { return true }
     if most > 1 { return missing.count < most }
     if past.state.newestSince == .zero, !missing.isEmpty { return false }
