@@ -2,7 +2,7 @@
 
 CI runs the cases their_parts and our_parts. `mixed SERVER PARTS CHECK...` runs checks on any mix: SERVER and PARTS are
 ours or theirs; a CHECK is storage, autoscalers, allocation, exchange, or the path of an earlier martlet to upgrade
-from.
+from. `scaling SIDE` checks the workloads' features of 1.37 on ours or theirs.
 """
 
 import base64
@@ -17,6 +17,7 @@ from components_allocation import check_allocation
 from components_autoscaler import check_autoscalers
 from components_cluster import ADDRESS, NODE, Client, KubeadmCluster, until
 from components_exchange import MANAGER, check_exchange
+from components_scaling import GATES, check_scaling
 from components_storage import Storage, check_storage
 from ingress_cluster import run
 
@@ -288,12 +289,24 @@ def mixed(cluster, server, parts, *checks):
         print(f"{check}: passed", flush=True)
 
 
+def scaling(cluster, side):
+    is_ours = side == "ours"
+    cluster.our_flags, cluster.their_flags = [], [GATES]
+    cluster.start_server(is_ours)
+    cluster.run_node()
+    start_parts(cluster, is_ours)
+    check_scaling(cluster, is_ours)
+    assert not cluster.refusals(), cluster.refusals()
+    print("scaling: passed", flush=True)
+
+
 def main():
     martlet, kubeadm, case, *arguments = sys.argv[1:]
     with tempfile.TemporaryDirectory() as folder:
         cluster = KubeadmCluster(folder, os.path.abspath(martlet), kubeadm)
         try:
-            {"their_parts": their_parts, "our_parts": our_parts, "mixed": mixed}[case](cluster, *arguments)
+            cases = {"their_parts": their_parts, "our_parts": our_parts, "mixed": mixed, "scaling": scaling}
+            cases[case](cluster, *arguments)
         except BaseException:
             for name in cluster.processes:
                 print(f"--- {name}", *cluster.read(f"{name}.log").splitlines()[-30:], sep="\n")

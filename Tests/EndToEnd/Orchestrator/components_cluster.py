@@ -78,6 +78,8 @@ class KubeadmCluster:
     def __init__(self, folder, martlet, kubeadm):
         self.folder, self.martlet, self.programs = folder, martlet, os.path.dirname(kubeadm)
         self.processes = {}
+        # The flags that give Martlet's parts and Kubernetes' the same features.
+        self.our_flags, self.their_flags = ["--emulated-version=1.34"], []
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{ADDRESS}/32", "dev", "lo")
         # For iptables' lock.
@@ -113,7 +115,7 @@ class KubeadmCluster:
         program = f"{self.folder if is_ours else self.programs}/{name}"
         if is_ours:
             os.symlink(self.martlet, program)
-            flags.append("--emulated-version=1.34")
+        flags += self.our_flags if is_ours else self.their_flags
         self.start(name, program, *(flag.replace("=/etc/", f"={self.folder}/etc/") for flag in flags), *more)
 
     def start_server(self, is_ours):
