@@ -71,7 +71,6 @@ public struct Feature: Sendable {
   public static let memoryQoS: Feature = Feature(since: .v137)
   public static let podsAPI: Feature = Feature(since: .v137)
   public static let seLinuxMount: Feature = Feature(since: .v137)
-  public static let nativeHistograms: Feature = Feature(since: .v137)
 
   // Changes that came without a gate.
   public static let eventsGroupInStandardRoles: Feature = Feature(since: .v135)
