@@ -11,7 +11,7 @@ extension ClusterShape {
   }
 
   /// The ports that hold the cluster's data or are open to other machines, with `--extra-config` taken into account.
-  var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures + metricsExposures }
+  var exposures: [Exposure] { apiExposures + storeExposures + nodeExposures + metricsExposures + movedMetrics }
 
   private var metricsExposures: [Exposure] {
     let isAll: Bool = options.flags.exposeMetrics
@@ -21,6 +21,24 @@ extension ClusterShape {
     let guarded: [Int] = apiPorts.isEmpty || !isAll ? [] : [10_257, 10_259]
     return [(open, "anyone"), (guarded, "tokens")].filter { !$0.0.isEmpty }.map { ports, admitted in
       Exposure(part: "metrics", place: Self.place("\(address)", ports), admitted: admitted)
+    }
+  }
+
+  /// The metrics ports that `--extra-config` takes off loopback, as monitoring guides advise.
+  private var movedMetrics: [Exposure] {
+    let ports: [(part: String, port: Int)] =
+      (nodes.isEmpty ? [] : [("proxy", 10_249)])
+      + (apiPorts.isEmpty ? [] : [("controllers", 10_257), ("scheduler", 10_259)])
+    return ports.flatMap { part, usual -> [Exposure] in
+      let secure: Int = extra("--secure-port", of: part).flatMap { Int($0) } ?? usual
+      return [("--metrics-bind-address", usual, "anyone"), ("--bind-address", secure, "tokens")].compactMap {
+        flag, port, admitted -> Exposure? in
+        guard let given: String = extra(flag, of: part), !given.isEmpty, port != 0,
+          !["127.", "::1", "[::1]", "localhost"].contains(where: given.hasPrefix)
+        else { return nil }
+        let place: String = IPAddress(given) == nil ? given : Self.place(given, [port])
+        return Exposure(part: "metrics", place: place, admitted: admitted)
+      }
     }
   }
 

@@ -36,8 +36,10 @@ struct DownCommand: AsyncParsableCommand {
     }
     try await Teardown.stop(directory, disablesService: purge)
     guard purge else { return say("stopped; the data is in \(directory)") }
-    let left = try OwnFiles(in: directory).purge(keepsFolder: DataDirectory.isLinked(directory, given: dataDir))
-    say(left.isEmpty ? "removed \(directory)" : "emptied \(directory), except for \(left.joined(separator: ", "))")
+    let isLinked: Bool = DataDirectory.isLinked(directory, given: dataDir)
+    let left = try OwnFiles(in: directory).purge(keepsFolder: isLinked)
+    let rest: String = left.isEmpty ? "" : ", except for \(left.joined(separator: ", "))"
+    say(left.isEmpty && !isLinked ? "removed \(directory)" : "emptied \(directory)\(rest)")
     if hasPeers { say("this machine is still a store member: run 'martlet remove NAME' on another machine") }
   }
 

@@ -54,8 +54,10 @@ enum MetricsPort {
   static func serve(_ place: String, of component: String, pages: [String: String] = [:], log: Logger) async {
     guard let colon = place.lastIndex(of: ":"), let port = Int(place[place.index(after: colon)...])
     else { return }
+    // As in Go, an IPv6 address has brackets, and no host means all addresses.
+    let host: String = place[..<colon].filter { $0 != "[" && $0 != "]" }
     let listener = HTTPListener(
-      address: String(place[..<colon]), port: port, tls: nil, logger: log
+      address: host.isEmpty ? "0.0.0.0" : host, port: port, tls: nil, logger: log
     ) { request in
       if let text = pages[request.target.path] { return HTTPResponse(status: 200, body: .bytes(Array(text.utf8))) }
       return answer(request, of: component).compressed(for: request)

@@ -54,7 +54,8 @@ import Testing
     #expect(flags.count > 90)
     for (name, kind) in flags {
       let value =
-        ["logging-format": "json", "path-probes": "true"][name] ?? (kind == .number || kind == .text ? "1" : "true")
+        ["logging-format": "json", "path-probes": "true", "control-plane-label": "true"][name]
+        ?? (kind == .number || kind == .text ? "1" : "true")
       try "\(name): \(value)".write(toFile: folder.path + "/up.yaml", atomically: false, encoding: .utf8)
       let expected = [kind == .nothing ? "--\(name)" : "--\(name)=\(value)"]
       #expect(try UpConfigFile(path: folder.path + "/up.yaml").arguments(of: name) == expected)

@@ -39,12 +39,12 @@ struct Installation: Sendable {
 
   init(_ checkup: Checkup) {
     let usual = [DataDirectory.local, DataDirectory.localNode, DataDirectory.system].first(where: Disk.exists)
-    let given = NodeFiles.absolute(
+    let given = DataDirectory.resolved(
       checkup.directory ?? (try? DataDirectory.find(nil)) ?? usual
         ?? (geteuid() == 0 ? DataDirectory.system : DataDirectory.local))
     // An agent knows only its node's directory.
     let parent = URL(filePath: given).deletingLastPathComponent().path
-    let isOfNode = (try? Self.nodes(in: parent))?.contains { $0.directory == given } == true
+    let isOfNode = (try? Self.nodes(in: parent))?.contains { Disk.isSameFile($0.directory, given) } == true
     let directory = isOfNode ? parent : given
     let nodes = Result { try Self.nodes(in: directory, named: checkup.nodeName) }.mapError { Finding($0) }
     let timeout = Duration.seconds(checkup.timeoutSeconds)

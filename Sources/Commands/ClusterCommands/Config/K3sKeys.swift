@@ -67,7 +67,7 @@ enum K3sKeys {
     ("egress-selector-mode", harmless("the API server connects to nodes and pods directly", unless: "disabled")),
     (
       "bind-address",
-      refused("the API listens on all addresses, unless 'node-ip' is 127.0.0.1", unless: "0.0.0.0", "::")
+      refused("pods and parts reach the API at several addresses; use a firewall", unless: "0.0.0.0", "::")
     ),
     ("advertise-port", refused("the advertised port is 'api-port'; remove this key", unless: "0", "6443")),
     ("tls-san-security", refused("list the certificate's names in 'tls-san'", unless: "true")),
