@@ -84,7 +84,7 @@ extension UpOptions {
     let idle: [String] =
       (isWorker ? ["store", "apiserver", "scheduler", "controllers"] : foreignStore == nil ? [] : ["store"])
       + (nodeCount == 0 ? ["node", "proxy", "dns", "ingress"] : flags.machine.noIngress ? ["ingress"] : [])
-    try check(partFlags.filter { !idle.contains($0.part) })
+    try check(partFlags.filter { !idle.contains($0.part) }, isWorker: isWorker)
   }
 
   private static func values(of flags: [String], in words: [String]) -> [String] {
@@ -95,13 +95,16 @@ extension UpOptions {
   }
 
   /// Reports at once all flags that would keep a part from starting.
-  private mutating func check(_ partFlags: [PartFlag]) throws {
+  private mutating func check(_ partFlags: [PartFlag], isWorker: Bool) throws {
     var refusals: [String] = PartFlag.refusals(of: partFlags).map { flag, message in
       "\(flag?.title ?? "--extra-config"): \(message)"
     }
     for flag in partFlags {
       if case .withoutEffect(let reason) = flag.meaning {
         withoutEffect.append("\(flag.title) has no effect: \(reason)")
+      }
+      if !isWorker, flag.part == "node", flag.arguments == ["--rotate-server-certificates"] {
+        refusals.append("\(flag.title): a control-plane machine renews its node's certificate itself; remove this flag")
       }
       // The start itself may write the files of the data directory.
       if flag.part == "apiserver", flag.name.hasSuffix("-file") || flag.name.hasSuffix("-config"),

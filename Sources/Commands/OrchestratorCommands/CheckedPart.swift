@@ -1,4 +1,7 @@
+import APIServer
 import ArgumentParser
+import Glibc
+import Linux
 import Primitives
 
 /// A part of `martlet up` whose flags can be checked beyond their syntax before any process starts.
@@ -16,7 +19,11 @@ extension APIServerCommand: CheckedPart {
     if audit.auditLogPath?.isEmpty == false { copy.audit.auditLogPath = "-" }
     // `martlet up` gives the store's URLs later.
     copy.etcdServers = "https://127.0.0.1:2379"
-    _ = try copy.makeConfiguration()
+    let flags: AccessOptions.Flags = try copy.makeConfiguration().access.local
+    // The start may yet write a missing file, and a pipe can be read only once.
+    let files: [String] = flags.filter { $0.key.hasSuffix("-file") || $0.key.hasSuffix("-config") }.flatMap(\.value)
+    guard files.allSatisfy({ Disk.type($0) == S_IFREG }) else { return }
+    do { try AccessOptions.check(local: flags) } catch { throw UsageFailure(cause: error) }
   }
 }
 

@@ -138,6 +138,11 @@ import Testing
     #expect(!message.contains("max-pods"))
   }
 
+  @Test(arguments: ["kube-apiserver-arg: authorization-mode=Bad", "kubelet-arg: rotate-server-certificates=true"])
+  func aFlagThatWouldStopItsPartIsRefusedFirst(text: String) {
+    #expect(String(describing: #expect(throws: (any Error).self) { try options(text) }).contains("-arg\": "))
+  }
+
   @Test func flagsThatNeedEachOtherAreJudgedTogether() throws {
     let soft: String = "kubelet-arg: [eviction-soft=memory.available<1Gi"
     #expect(try options(soft + ", eviction-soft-grace-period=memory.available=1m]").extra["node"]?.count == 2)

@@ -16,6 +16,11 @@ public struct AccessOptions: Sendable {
 
   public init() {}
 
+  /// Reads a server's own flags, and their files, as it would.
+  public static func check(local flags: Flags) throws {
+    _ = try AccessReader(flags, context: AccessReader.Context(logger: Logger(label: "martlet"))).read()
+  }
+
   /// Reads flags that are to be shared, and their files, as a server would.
   public static func check(shared flags: Flags) throws {
     _ = try AccessReader(flags, context: AccessReader.Context(logger: Logger(label: "martlet"))).readShared()
