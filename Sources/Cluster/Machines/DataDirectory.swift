@@ -51,6 +51,19 @@ public enum DataDirectory {
     return parent(of: file)
   }
 
+  /// For commands that erase or replace data. Earlier releases ignored `$KUBECONFIG` for them, so a script may mean the
+  /// usual directory, and a person the one that `martlet status` shows.
+  ///
+  /// - Throws: without `--data-dir`, if `$KUBECONFIG` names another directory than the first usual one that has data.
+  public static func checkIsUnambiguous(
+    _ given: String?, named: String? = ofKubeconfig(), usual: [String] = [local, localNode, system]
+  ) throws {
+    guard given == nil, let named, let other: String = usual.first(where: { Disk.exists("\($0)/\(lockFile)") }),
+      resolved(other) != named
+    else { return }
+    throw StartFailure("$KUBECONFIG names \(named), but \(resolved(other)) has data too: choose one with --data-dir")
+  }
+
   /// - Parameter given: `--data-dir`.
   /// - Returns: an absolute path.
   public static func find(_ given: String?) throws -> String {

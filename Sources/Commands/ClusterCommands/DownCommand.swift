@@ -28,6 +28,7 @@ struct DownCommand: AsyncParsableCommand {
   var yes: Bool = false
 
   func run() async throws {
+    if purge { try DataDirectory.checkIsUnambiguous(dataDir) }
     let directory = try DataDirectory.find(dataDir)
     let hasPeers = (try? MachineState(directory: directory))?.store?.peers.isEmpty == false
     if purge, !yes {

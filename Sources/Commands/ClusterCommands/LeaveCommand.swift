@@ -22,6 +22,7 @@ struct LeaveCommand: AsyncParsableCommand {
   var local: Bool = false
 
   func run() async throws {
+    try DataDirectory.checkIsUnambiguous(dataDir)
     let directory = try DataDirectory.find(dataDir)
     // The cluster of a machine that has stood down can't confirm anything.
     if local || (try? HistoryPlan(directory: directory))?.record.replacedBy != nil {

@@ -19,6 +19,7 @@ struct ReinstateCommand: AsyncParsableCommand {
   var dataDir: String?
 
   func run() async throws {
+    try DataDirectory.checkIsUnambiguous(dataDir)
     let directory: String = try DataDirectory.find(dataDir)
     if DisplacedStore(machine: directory) != nil { try await Teardown.stop(directory, disablesService: false) }
     guard try MachineRejoin(directory: directory).reinstate() else {

@@ -36,6 +36,7 @@ struct RejoinCommand: AsyncParsableCommand {
     if let server, given == nil {
       throw UsageFailure("--server must be a URL such as https://10.0.0.1:6443, not '\(server)'")
     }
+    try DataDirectory.checkIsUnambiguous(dataDir)
     let directory: String = try DataDirectory.find(dataDir)
     let rejoin: MachineRejoin = MachineRejoin(directory: directory)
     let plan: RejoinPlan = try await rejoin.plan(server: given)

@@ -23,6 +23,13 @@ import Testing
     #expect(DataDirectory.resolved("\(folder.path)/\(spelling)/new/../newer/") == data + "/newer")
   }
 
+  @Test func whatErasesDataDoesNotChooseBetweenTwoDirectories() throws {
+    let usual = [folder.path + "/absent", folder.path + "/link"]
+    try DataDirectory.checkIsUnambiguous(nil, named: data, usual: usual)
+    try DataDirectory.checkIsUnambiguous("/other", named: "/other", usual: usual)
+    #expect(throws: (any Error).self) { try DataDirectory.checkIsUnambiguous(nil, named: "/other", usual: usual) }
+  }
+
   @Test func onlyTheAdministratorsKubeconfigLeadsToItsDirectory() {
     #expect(DataDirectory.ofKubeconfig("\(folder.path)/absent:\(folder.path)/config") == data)
     #expect(DataDirectory.ofKubeconfig("\(data)/other:\(data)/kubeconfig") == nil)

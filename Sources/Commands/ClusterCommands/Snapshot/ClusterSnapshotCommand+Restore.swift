@@ -113,6 +113,7 @@ extension ClusterSnapshotCommand {
     private var directory: String { origin.place.dataDirectory }
 
     func run() async throws {
+      try DataDirectory.checkIsUnambiguous(origin.place.dataDir)
       guard bumpRevision ?? 0 >= 0 else { throw UsageFailure("--bump-revision must not be negative") }
       var restore: ClusterRestore = ClusterRestore(directory: directory, storePorts: try ports(), bump: 0)
       let target: ArchiveTarget? = try origin.point.target(file: origin.file)

@@ -100,7 +100,7 @@ struct PolicyHops {
         " Allow port 53 of \(server)/\(server.bitWidth) with an ipBlock (Cilium: the entity host), or run CoreDNS.")
   }
 
-  /// Calico and Cilium enforce policies also on a machine that wasn't told so.
+  /// Calico and Cilium enforce policies also on a machine without `--no-network-policy`.
   private static func leavesPoliciesToPlugin(_ node: Value) -> Bool {
     AnyObjectView(node).annotations.has(NodeView.policyEnforcerKey)
       || AnyObjectView(node).conditions.contains { ["CalicoIsUp", "CiliumIsUp"].contains($0["reason"].string) }
