@@ -52,9 +52,13 @@ final class CertificateKeeper: Sendable {
     var backoff: Backoff = Backoff(first: Limits.firstRetry, last: Limits.lastRetry)
     // The key outlives a failed attempt, whose request may have been stored although its answer was lost.
     var unused: PodKey?
+    var deadline: MonotonicTime?
     while !Task.isCancelled, let wait: Duration = renewal.withLock({ $0.timeToRequest(at: .wallClock()) }) {
-      guard wait <= .zero else {
-        try? await Task.pause(for: min(wait, Limits.clockCheck))
+      // A wall clock that is set back must not delay the renewal.
+      let due: MonotonicTime = min(deadline ?? .now + wait, .now + wait)
+      deadline = due
+      guard due <= .now else {
+        try? await Task.pause(for: min(due - .now, Limits.clockCheck))
         continue
       }
       do {
@@ -64,6 +68,7 @@ final class CertificateKeeper: Sendable {
         unused = nil
         guard isAnswered else { throw PreparationError("the PodCertificateRequest was deleted") }
         backoff.reset()
+        deadline = nil
         changed()
       } catch {
         if Task.isCancelled { return }
