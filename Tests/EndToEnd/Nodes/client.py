@@ -10,6 +10,8 @@ KINDS |= {
     "Endpoints": ("api/v1", "endpoints"),
     "PersistentVolume": ("api/v1", "persistentvolumes"),
     "DaemonSet": ("apis/apps/v1", "daemonsets"),
+    "ClusterTrustBundle": ("apis/certificates.k8s.io/v1", "clustertrustbundles"),
+    "PodCertificateRequest": ("apis/certificates.k8s.io/v1", "podcertificaterequests"),
     "RuntimeClass": ("apis/node.k8s.io/v1", "runtimeclasses"),
     "PriorityClass": ("apis/scheduling.k8s.io/v1", "priorityclasses"),
     "DeviceClass": ("apis/resource.k8s.io/v1", "deviceclasses"),

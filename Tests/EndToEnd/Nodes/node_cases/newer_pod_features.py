@@ -1,7 +1,8 @@
-"""What a node does for pods since Kubernetes 1.35 and 1.36. The peer kubelet is older."""
+"""What a node does for pods since Kubernetes 1.35. The peer kubelet is older."""
 
 import json
 import signal
+from pathlib import Path
 
 import images
 from api import is_ready
@@ -202,3 +203,15 @@ class NewerPodFeatures(NodeCase):
         self.assertNotIn("user=guest", node.sh(request, check=False))
         node.sh(f"cat guest.crt >>{node.data}/pki/ca.crt")
         wait_until("the new client CA counts", lambda: "user=guest" in node.sh(request, check=False))
+
+    @only(*BOTH)
+    def test_the_pods_api_and_a_tuned_sysctl(self):
+        node = self.node()
+        self.create_pod("tuned", node, securityContext={"sysctls": [{"name": "net.ipv4.tcp_notsent_lowat", "value": "16384"}]})
+        uid = self.wait_for_pod("tuned")["metadata"]["uid"]
+        self.assertEqual(self.exec("tuned", "cat /proc/sys/net/ipv4/tcp_notsent_lowat"), "16384\n")
+        client = node.start_python(Path(__file__).parents[1] / "plugins/pods_client.py", uid, log="pods-client")
+        client.wait_for_text("synced")
+        self.delete_pod("tuned")
+        self.assertEqual(client.wait(), 0)
+        self.assertRegex(client.text, r"listed True\nrunning True\nadded\nsynced\n(modified\n)+deleted\n")
