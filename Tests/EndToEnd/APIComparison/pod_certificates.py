@@ -222,7 +222,7 @@ def outcomes(is_real):
             section(cluster)
     for _, outcome in cluster.outcomes:
         # Martlet's refusal of a list doesn't repeat the name in its field selector.
-        outcome.message = UID.sub("UID", outcome.message).replace(' "open" is forbidden', " is forbidden")
+        outcome.message = UID.sub("UID", outcome.message)
         outcome.shown = outcome.message or outcome.shown
     return cluster.outcomes
 

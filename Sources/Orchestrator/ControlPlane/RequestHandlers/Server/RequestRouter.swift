@@ -218,7 +218,9 @@ package final class RequestRouter: Sendable {
     }
     if let refusal {
       throw unlessStarting(
-        .forbidden(GroupResource(group: info.group, resource: info.resource), name: info.name, why: refusal))
+        .forbidden(
+          GroupResource(group: info.group, resource: info.resource),
+          name: info.name.isEmpty ? info.selectedName : info.name, why: refusal))
     }
     // Until the cache is first filled, discovery would lack custom resources and aggregated APIs, and clients cache it.
     if !info.isResource, ["apis", "openapi"].contains(request.target.segments.first), cache.revision == .zero {
