@@ -221,7 +221,6 @@ def outcomes(is_real):
         for section in bundles, projections, requests, roles:
             section(cluster)
     for _, outcome in cluster.outcomes:
-        # Martlet's refusal of a list doesn't repeat the name in its field selector.
         outcome.message = UID.sub("UID", outcome.message)
         outcome.shown = outcome.message or outcome.shown
     return cluster.outcomes
