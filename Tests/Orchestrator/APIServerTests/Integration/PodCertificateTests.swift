@@ -17,7 +17,7 @@ struct PodCertificateTests {
       let cases: Cases = Cases(
         admin: admin, node: try server.client(of: "node-node-1.kubeconfig"),
         signer: try server.client(token: token["status"]["token"].string ?? ""),
-        authority: try CertificateAuthority(commonName: "ca", now: Date(), validity: 1_000_000))
+        ca: try CertificateAuthority(commonName: "ca", now: Date(), validity: 1_000_000))
       try await cases.grant(["create", "update", "patch"], ["clustertrustbundles", "podcertificaterequests/status"])
       try await cases.bundles()
       let (request, key): (Value, SigningRequest) = try await cases.requests()
@@ -44,7 +44,7 @@ private struct Cases {
   let node: APIClient
   /// The default service account.
   let signer: APIClient
-  let authority: CertificateAuthority
+  let ca: CertificateAuthority
 
   private func expect(
     _ code: Int, _ text: String, at location: SourceLocation = #_sourceLocation, _ request: () async throws -> Value
@@ -77,7 +77,7 @@ private struct Cases {
   }
 
   func bundles() async throws {
-    let text: String = try CertificateText.pem(authority.certificate)
+    let text: String = try CertificateText.pem(ca.certificate)
     func create(_ name: Value, _ text: String, of owner: Value = "") async throws -> Value {
       try await signer.create(
         .clusterTrustBundles, ["metadata": ["name": name], "spec": ["signerName": owner, "trustBundle": Value(text)]])
@@ -157,7 +157,7 @@ private struct Cases {
       let start: Timestamp = Timestamp(secondsSinceEpoch: Timestamp.now.secondsSinceEpoch - age)
       let skew: TimeInterval = CertificateAuthority.clockSkew
       let leaf = try key.certificate(
-        by: authority, usages: [], now: start.date + skew, validity: Double(seconds) - skew)
+        by: ca, usages: [], now: start.date + skew, validity: Double(seconds) - skew)
       let condition: Value = ["type": "Issued", "status": "True", "reason": "Ok", "lastTransitionTime": Value(start)]
       return [
         "conditions": [condition], "certificateChain": Value(try CertificateText.pem(leaf)), "notBefore": Value(start),
