@@ -362,6 +362,40 @@ def cluster(place):
     assert may.status.allowed
 
 
+@check
+def newest(place):
+    """The kinds and fields that 1.37 has added."""
+    root = until("the CA is published", lambda: [
+        found.data["ca.crt"] for found in place.core.list_namespaced_config_map(place.name).items])[0]
+    certificates = client.CertificatesV1Api(place.client)
+    certificates.create_cluster_trust_bundle(
+        client.V1ClusterTrustBundle(metadata=named("own"), spec=client.V1ClusterTrustBundleSpec(trust_bundle=root)))
+    until("the API server's bundle is published", lambda: certificates.list_cluster_trust_bundle(
+        field_selector="spec.signerName=kubernetes.io/kube-apiserver-serving").items)
+    source = client.V1VolumeProjection(pod_certificate=client.V1PodCertificateProjection(
+        signer_name="example.com/web", key_type="ED25519", credential_bundle_path="all.pem"))
+    place.core.create_namespaced_pod(place.name, client.V1Pod(metadata=named("asks"), spec=client.V1PodSpec(
+        containers=[container(volume_mounts=[client.V1VolumeMount(name="own", mount_path="/own")])],
+        volumes=[client.V1Volume(name="own", projected=client.V1ProjectedVolumeSource(sources=[source]))])))
+    request = until("the node asks", lambda: certificates.list_namespaced_pod_certificate_request(place.name).items)[0]
+    assert (request.spec.pod_name, request.spec.max_expiration_seconds) == ("asks", 86400), request.spec
+
+    devices = client.ResourceV1Api(place.client)
+    rule = devices.create_device_taint_rule(client.V1DeviceTaintRule(metadata=named("broken"), spec=client.V1DeviceTaintRuleSpec(
+        device_selector=client.V1DeviceTaintSelector(driver="example.com"), taint=client.V1DeviceTaint(key="broken", effect="NoExecute"))))
+    assert rule.spec.taint.time_added
+    until("the rule has a condition", lambda: getattr(devices.read_device_taint_rule("broken").status, "conditions", None))
+
+    migrations = client.StoragemigrationV1Api(place.client)
+    migrations.create_storage_version_migration(client.V1StorageVersionMigration(
+        metadata=named("roles"),
+        spec=client.V1StorageVersionMigrationSpec(resource=client.V1GroupResource(group="rbac.authorization.k8s.io", resource="roles"))))
+    until("the migration succeeds", lambda: any(
+        found.type == "Succeeded" for found in getattr(migrations.read_storage_version_migration("roles").status, "conditions", None) or []))
+    until("the node has metrics", lambda: client.CustomObjectsApi(place.client).list_cluster_custom_object(
+        "metrics.k8s.io", "v1", "nodes")["items"])
+
+
 def run(function):
     name = function.__name__
     core = client.CoreV1Api(client.ApiClient())
