@@ -28,6 +28,8 @@ class AddOns(Case):
         cls.fresh = traces(cls.first.machine)
         # The worker has run a kubelet before.
         cls.worker.machine.run(["mkdir", "-p", "/var/log/pods/a_b_c", "/var/log/containers"])
+        # The hardening guides set this, and the worker's certificates must still be signed.
+        cls.first.flags += ["--extra-config", "controllers.use-service-account-credentials=true"]
         cls.cluster.found(cls.first)
         cls.cluster.join_worker(cls.worker)
         cls.api = cls.first.api
@@ -79,6 +81,7 @@ class AddOns(Case):
         file.write_text(json.dumps(manifest("Service", "kube-dns", "kube-system", spec=spec)))
         self.first.kubectl("apply", "-f", str(file))
         wait_until("our slice goes", lambda: "built-in" not in self.first.kubectl("get", "endpointslices", "-A").output)
+        self.first.wait_for_verdict("The Service kube-dns has no ready pod")
         self.start("own-asker", nodeName="first")
         self.assertEqual(self.shell("own-asker", "grep nameserver /etc/resolv.conf"), "nameserver 10.96.0.10\n")
         self.first.kubectl("delete", "-f", str(file))
