@@ -102,7 +102,10 @@ private final class MigrationSteps: Sendable {
       switch try await MigrationTarget.find(migration.resource, definition, context.client) {
       case .missing:
         let age: Duration = Timestamp.now.since(migration.creationTime ?? .now)
-        if age < Limits.discovery { return queue.add(migration.resource, after: Limits.discoveryInterval) }
+        if age < Limits.discovery {
+          queue.add(migration.resource, after: Limits.discoveryInterval)
+          return try await report(MigrationPlan.waiting(updated, now: .now), of: migration)
+        }
         let message: String =
           migration.checkpoint.isEmpty
           ? "resource does not exist in discovery"

@@ -61,6 +61,12 @@ enum MigrationPlan {
     return setting("Running", of: migration, reason: "MigrationRunning", message, now)
   }
 
+  static func waiting(_ migration: Value, now: Timestamp) -> Value {
+    let message: String =
+      "The migration waits for the resource \(MigrationView(migration).resource), which doesn't exist"
+    return setting("Running", of: migration, reason: "MigrationRunning", message, now)
+  }
+
   static func succeeded(_ migration: Value, _ progress: Progress, now: Timestamp) -> Value {
     let reported: Value = running(migration, progress, now: now)
     return setting("Succeeded", of: reported, reason: "StorageVersionMigrationSucceeded", "Migration completed", now)
