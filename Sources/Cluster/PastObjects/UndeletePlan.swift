@@ -27,6 +27,7 @@ public struct UndeletePlan: Sendable {
     let selected: Set<String> = Set(
       candidates.map(\.object).filter { $0.isKind("Service") && !$0["spec"]["selector"].isEmpty }
         .map { AnyObjectView($0).key })
+    let idle: Set<String> = Set(candidates.compactMap { Self.idleTarget(of: $0.object) })
     var remade: [String: Int] = [:]
     var storage: [Value] = []
     for candidate in candidates {
@@ -45,6 +46,12 @@ public struct UndeletePlan: Sendable {
         notes.append("\(object.title) was already being deleted, and is left out. To get it, name it.")
       } else if object.isKind("PersistentVolume") {
         storage.append(object)
+      } else if object["spec"]["replicas"] == 0, idle.contains(object.title) {
+        // The autoscaler comes back without its status, and would take the zero for a user's.
+        var woken: Value = object.manifestWithManagers
+        woken["spec"]["replicas"] = 1
+        manifests.append(woken)
+        notes.append("\(object.title) had been scaled to 0 by its autoscaler, and comes back with one replica.")
       } else {
         manifests.append(object.manifestWithManagers)
         if object["spec"]["replicas"] == 0 { notes.append("\(object.title) had been scaled to 0, and comes back so.") }
@@ -70,6 +77,18 @@ public struct UndeletePlan: Sendable {
     if manifests.contains(where: { $0.isKind("CustomResourceDefinition", in: "apiextensions.k8s.io") }) {
       notes.append("A CustomResourceDefinition comes back too. Apply the manifests twice: kubectl needs it to exist.")
     }
+  }
+
+  /// The title of the workload that an autoscaler has scaled to zero; nil for other objects.
+  private static func idleTarget(of object: Value) -> String? {
+    let (view, target): (AnyObjectView, Value) = (AnyObjectView(object), object["spec"]["scaleTargetRef"])
+    guard object.isKind("HorizontalPodAutoscaler", in: "autoscaling"),
+      view.condition("ScaledToZero")?["status"] == "True"
+    else { return nil }
+    let named: Value = [
+      "kind": target["kind"], "metadata": ["name": target["name"], "namespace": Value(view.namespace)],
+    ]
+    return named.title
   }
 
   private static func rank(of object: Value) -> Int {
