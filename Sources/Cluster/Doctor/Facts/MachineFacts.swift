@@ -38,7 +38,8 @@ struct KernelFacts {
     if let crunProblem {
       found.append(.failure("ProgramUnusable", crunProblem, remedy: "install your distribution's package crun"))
     }
-    if let diskProblem {
+    // Without the right to mount, the trial says nothing about the disk.
+    if let diskProblem, errors[.namespaces] == nil {
       found.append(
         .failure("OverlayUnusable", diskProblem, remedy: "give Martlet a --data-dir on which it can mount overlayfs"))
     }

@@ -75,7 +75,9 @@ public final class CrunRuntime: ContainerRuntime {
   private let eventSink: AsyncStream<RuntimeEvent>.Continuation
 
   public let settings: Settings
-  let crunPath: String
+  /// Searched for each new pod, as by the trials, since the operator may have removed a broken crun from the `PATH`.
+  var crunPath: String { Executable.find("crun") ?? firstCrunPath }
+  private let firstCrunPath: String
   let cgroups: Cgroups
   public let network: PodNetwork?
   let plugins: CNINetwork
@@ -141,7 +143,7 @@ public final class CrunRuntime: ContainerRuntime {
     self.settings = settings
     self.logger = logger
     self.group = group
-    crunPath = crun
+    firstCrunPath = crun
     cgroups = Cgroups.detectOrMount()
     if cgroups == .none {
       guard settings.limits == NodeLimits() else {
