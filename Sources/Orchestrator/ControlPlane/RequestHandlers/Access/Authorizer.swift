@@ -66,6 +66,7 @@ struct ComponentAuthorizer: Authorizer {
   }
 
   var authorizesNodes: Bool = true
+  var version: @Sendable () -> KubernetesVersion = { .newest }
 
   /// Whether a request is about a kind that every cluster has: people may call theirs `nodes`, too. Two built-in
   /// groups also reuse names of the core group, and no rule here means those.
@@ -77,12 +78,15 @@ struct ComponentAuthorizer: Authorizer {
   private static let scheduler = "system:kube-scheduler"
   // These users may what standard cluster roles say, whatever has become of the objects.
   private static let schedulerRules = StandardRoles.rules(of: "system:kube-scheduler", "system:volume-scheduler")
+  private static let rulesWithoutTaints: [AccessRule] = schedulerRules.filter { $0.resources != ["devicetaintrules"] }
   /// A real kubelet asks whether the API server's certificate may call it.
   private static let nodeClientRules = StandardRoles.rules(of: "system:kubelet-api-admin")
 
-  private static func standardRules(of user: UserInfo) -> [AccessRule] {
-    if user.name == scheduler { return schedulerRules }
-    return user.groups.contains(KubeletClient.group) ? nodeClientRules : []
+  private func standardRules(of user: UserInfo) -> [AccessRule] {
+    if user.name == Self.scheduler {
+      return version().has(.draDeviceTaintRules) ? Self.schedulerRules : Self.rulesWithoutTaints
+    }
+    return user.groups.contains(KubeletClient.group) ? Self.nodeClientRules : []
   }
 
   private static let reads: Set<String> = ["get", "list", "watch"]
@@ -103,7 +107,7 @@ struct ComponentAuthorizer: Authorizer {
     if !info.verb.hasPrefix("impersonate"), rules(for: user).contains(where: { $0.allows(info) }) {
       return nil
     }
-    if Self.standardRules(of: user).contains(where: { $0.allows(info) }) { return nil }
+    if standardRules(of: user).contains(where: { $0.allows(info) }) { return nil }
     return info.refusal(for: user)
   }
 
@@ -132,7 +136,7 @@ struct ComponentAuthorizer: Authorizer {
     let own: [Rule] = ComponentAuthorizer(authorizesNodes: false).rules(for: user)
     return own.filter { $0.namespace == nil || $0.namespace == namespace }.map {
       AccessRule(verbs: $0.verbs, resources: $0.resources, names: $0.name.map { [$0] } ?? [])
-    } + Self.questionRules + Self.standardRules(of: user) + Self.paths(for: user)
+    } + Self.questionRules + standardRules(of: user) + Self.paths(for: user)
   }
 
   /// What a machine may do that is to become a node.

@@ -12,7 +12,7 @@ package final class RoleAuthorizer: Authorizer {
   package let links: Replaceable<[AuthorizerChain.Link]> = Replaceable()
 
   package init(cache: WatchCache, authorizesNodes: Bool = true) {
-    components = ComponentAuthorizer(authorizesNodes: authorizesNodes)
+    components = ComponentAuthorizer(authorizesNodes: authorizesNodes, version: cache.version)
     index = Mutex(RoleIndex(cache: cache))
   }
 
