@@ -77,7 +77,7 @@ struct APIServerIdentityFlags: ParsableArguments {
         configuration.admission = try AdmissionConfiguration(
           file: admissionControlConfigFile, alwaysOn: Self.plugins.map(String.init))
       } catch {
-        throw ConfigurationError("--admission-control-config-file \(admissionControlConfigFile)", cause: error)
+        throw UsageFailure("--admission-control-config-file \(admissionControlConfigFile)", cause: error)
       }
     }
     if enabled.contains("EventRateLimit"), !configuration.admission.limitsEvents {

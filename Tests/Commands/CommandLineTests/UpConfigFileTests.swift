@@ -150,6 +150,18 @@ import Testing
     #expect(try options(soft + "]", "--no-node").nodeCount == 0)
   }
 
+  @Test(arguments: [
+    ("audit-log-path=/a.log, audit-policy-file", "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: 3}", "rules"),
+    ("admission-control-config-file", "{kind: Misspelt}", "AdmissionConfiguration"),
+  ])
+  func aBadFileIsNamedBeforeTheStart(flags: String, content: String, cause: String) throws {
+    let folder = TestFolder()
+    try content.write(toFile: folder.path + "/bad.yaml", atomically: false, encoding: .utf8)
+    let text = "kube-apiserver-arg: [\(flags)=\(folder.path)/bad.yaml]"
+    let message = String(describing: #expect(throws: (any Error).self) { try options(text) })
+    #expect(message.contains("kube-apiserver-arg") && message.contains(cause) && !message.contains("together"))
+  }
+
   @Test func aKubeletConfigurationBecomesFlags() throws {
     let folder: TestFolder = TestFolder()
     func node(_ fields: String) throws -> [String]? {

@@ -21,6 +21,15 @@ struct PartFlag: Equatable {
 
   var title: String { "\(part).\(name)" }
 
+  /// The same for flags that need each other, so that the refusal of one doesn't bring a complaint about its absence.
+  private var family: String {
+    let families: [String: String] = [
+      "audit-policy-file": "audit-log-path", "oidc-issuer-url": "oidc-client-id",
+      "tls-cert-file": "tls-private-key-file",
+    ]
+    return families[name] ?? name
+  }
+
   var meaning: Meaning {
     if let meaning: Meaning = KubernetesFlags.meaning(of: self) { return meaning }
     // The store reads all of Go's spellings itself.
@@ -49,7 +58,7 @@ struct PartFlag: Equatable {
     return refused
       + ClusterShape.parts.flatMap { part -> [(flag: PartFlag?, message: String)] in
         let search: Culprits<PartFlag> = Culprits(
-          failure: { failure(of: $0.flatMap(\.arguments), for: part) }, flags: { [$0.name] }, family: \.name)
+          failure: { failure(of: $0.flatMap(\.arguments), for: part) }, flags: { [$0.name] }, family: \.family)
         return search.find(in: flags.filter { $0.part == part }).map { ($0.setting, $0.message) }
       }
   }

@@ -57,7 +57,7 @@ extension StoreConformance {
         ),
         ("apiserver --enable-admission-plugins=ServiceAccount --disable-admission-plugins=ServiceAccount", "in both"),
         ("apiserver --etcd-cafile=ca.crt", "don't secure http:// URLs"),
-        ("apiserver --tls-min-version=VersionTLS13", "Unknown option"),
+        ("apiserver --tls-min-version=VersionTLS14", "--tls-min-version"),
         ("controllers --controllers=*,-csrapproving --controllers=*", "controllers can't be disabled"),
         ("proxy --proxy-mode=userspace --localhost-nodeports=false", "needs nftables"),
         ("store --client-cert-auth", "don't protect http:// URLs"),
