@@ -144,6 +144,7 @@ struct StatusCommand: AsyncParsableCommand {
     if case let nodes = status["nodes"], !nodes.isNull {
       let items: [String] = nodes["items"].elements.map {
         "\($0["name"].shown): " + $0["states"].strings.joined(separator: ", ")
+          + ($0["cause"].isEmpty ? "" : " (\($0["cause"].shown))")
       }
       let silent: [String] = nodes["silent"].strings
       let count: String = "\((nodes["ready"].int ?? 0) - silent.count) of \(nodes["total"].shown) nodes ready"

@@ -80,6 +80,10 @@ public struct ClusterFault: Sendable {
       headline: "There is no namespace \(namespace)", cause: "'kubectl get namespaces' lists those that exist.")
   }
 
+  public static let deadNameServer: ClusterFault = ClusterFault(
+    headline: "The Service kube-dns has no ready pod",
+    cause: "New pods ask it for names. Mend its pods, or delete the Service to get the built-in DNS back.")
+
   /// - Parameter service: as `NAMESPACE/NAME`.
   public static func deadWebhook(_ name: String, of configuration: String, service: String) -> ClusterFault {
     ClusterFault(

@@ -48,7 +48,10 @@ public struct Verdict: Sendable {
   }
 
   /// - Parameter nodes: `ready` is the status of the condition; `pressures` are conditions such as `DiskPressure`.
-  public mutating func add(nodes: [(name: String, ready: String, isCordoned: Bool, pressures: [String])]) {
+  /// - Parameter causes: by name, why a node has said that it is not ready.
+  public mutating func add(
+    nodes: [(name: String, ready: String, isCordoned: Bool, pressures: [String])], causes: [String: String] = [:]
+  ) {
     let down: Int = nodes.count { $0.ready != "True" }
     let pressed: Int = nodes.count { $0.ready == "True" && !$0.pressures.isEmpty }
     let items: [Value] = nodes.filter { $0.ready != "True" || $0.isCordoned || !$0.pressures.isEmpty }.prefix(
@@ -56,7 +59,9 @@ public struct Verdict: Sendable {
     ).map {
       let states: [String] =
         ($0.ready == "True" ? [] : ["NotReady"]) + $0.pressures + ($0.isCordoned ? ["cordoned"] : [])
-      return ["name": Value($0.name), "states": Value(states)]
+      var item: Value = ["name": Value($0.name), "states": Value(states)]
+      item["cause"] = Value(causes[$0.name])
+      return item
     }
     document["nodes"] = ["total": Value(nodes.count), "ready": Value(nodes.count - down), "items": .array(items)]
     if down > 0 { failures.append(Self.count(down, "node is", "nodes are") + " not ready") }

@@ -45,6 +45,8 @@ extension Workload: CensusEntry {}
 struct NodeEntry: CensusEntry {
   /// The status of the condition Ready; empty where the node has none.
   let ready: String
+  /// The start of that condition's message, if the status is False.
+  let unreadyCause: String?
   let isCordoned: Bool
   /// Such as `MemoryPressure`.
   let pressures: [String]
@@ -62,6 +64,7 @@ struct NodeEntry: CensusEntry {
   init(_ object: Value) {
     let node = NodeView(object)
     ready = node.condition("Ready")?["status"].string ?? ""
+    unreadyCause = ready == "False" ? node.condition("Ready")?["message"].string.map { String($0.prefix(300)) } : nil
     isCordoned = node.isUnschedulable
     pressures = node.conditions.filter { $0["status"] == "True" }.compactMap { $0["type"].string }
       .filter { $0.hasSuffix("Pressure") }

@@ -120,6 +120,12 @@ package actor ClusterCensus {
     return nodes.map { ($0.name, $1.ready, $1.isCordoned, $1.pressures) }
   }
 
+  /// By name, the messages of the nodes that have said that they are not ready.
+  package func unreadyCauses() async -> [String: String] {
+    await refresh()
+    return Dictionary(nodes.compactMap { node, entry in entry.unreadyCause.map { (node.name, $0) } }) { $1 }
+  }
+
   /// Why the ready nodes don't serve Ingresses as they should.
   package func ingressProblem() async -> String? {
     await refresh()

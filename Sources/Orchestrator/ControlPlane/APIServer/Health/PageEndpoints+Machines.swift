@@ -50,14 +50,23 @@ extension PageEndpoints {
 
   /// The machines that owe a record, and the nodes and API servers for which none does.
   func debts(by clocks: ClusterClocks) -> (owing: Set<String>, unchecked: [String]) {
-    let nodes: [String] = reader.cache.list(prefix: ObjectReader.nodePrefix, namespace: nil).objects.map(\.name)
+    let nodes: [(name: String, machine: String?)] = reader.cache.list(prefix: ObjectReader.nodePrefix, namespace: nil)
+      .objects.map { ($0.name, clocks.machines[$0.name] ?? (hasNoHeartbeat($0) ? $0.name : nil)) }
     let servers: [MachinePlan.Server] = evidence.servers
-    let owing: [String?] = nodes.map { clocks.machines[$0] } + servers.map(\.machine) + [evidence.ownMachine]
+    let owing: [String?] = nodes.map(\.machine) + servers.map(\.machine) + [evidence.ownMachine]
     return (
       Set(owing.compactMap(\.self)),
       servers.filter { $0.machine == nil }.map { "the API server at \($0.host)" }
-        + nodes.filter { clocks.machines[$0] == nil }.map { "the node \($0)" }
+        + nodes.filter { $0.machine == nil }.map { "the node \($0.name)" }
     )
+  }
+
+  /// Whether an agent of this release has registered the node, and has written no Lease. It may have died in between.
+  private func hasNoHeartbeat(_ object: StoredObject) -> Bool {
+    let prefix: String = ClusterClocks.leasePrefix
+    guard reader.cache.get(key: "\(prefix)kube-node-lease/\(object.name)", prefix: prefix) == nil else { return false }
+    let node: NodeView = NodeView(object.valueWithoutManagers)
+    return node.hasMartletAgent == true && !OlderBuild.lacks(.newest, node)
   }
 
   func addMachines(to verdict: inout Verdict, by clocks: ClusterClocks) {

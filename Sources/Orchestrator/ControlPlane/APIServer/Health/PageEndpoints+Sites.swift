@@ -144,8 +144,10 @@ extension PageEndpoints {
       verdict.skip(["events"], why: "no permission")
       return []
     }
+    // The nodes' annotations say whether a path is still down.
+    let ended: String? = await census.podNetworkFault() == nil ? "PathDown" : nil
     let candidates: [StoredObject] = events.filter {
-      $0.fields["type"] == "Warning"
+      $0.fields["type"] == "Warning" && $0.fields["reason"] != ended
         && Refusal.mayCount(kind: $0.fields["involvedObject.kind"] ?? "", reason: $0.fields["reason"] ?? "")
     }
     guard !candidates.isEmpty else { return [] }

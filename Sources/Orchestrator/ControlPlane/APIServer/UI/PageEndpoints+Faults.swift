@@ -51,6 +51,11 @@ extension PageEndpoints {
         // The store's part of the verdict shows why the read failed.
       }
     }
+    if (try? await list("services", in: "kube-system", by: user).objects)?.contains(where: {
+      $0.name == "kube-dns" && !$0.valueWithoutManagers["spec"]["selector"].isEmpty
+    }) == true, await isDead("kube-dns", in: "kube-system", by: user) {
+      found.append(.deadNameServer)
+    }
     for kind in ["validating", "mutating"] {
       for configuration in await objects(kind + "webhookconfigurations.admissionregistration.k8s.io", by: user) {
         for hook in configuration.object["webhooks"].elements

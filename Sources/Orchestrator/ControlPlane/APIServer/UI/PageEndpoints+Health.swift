@@ -58,7 +58,7 @@ extension PageEndpoints {
     if (try? await list("nodes", by: user)) == nil {
       verdict.skip("nodes")
     } else {
-      verdict.add(nodes: await census.nodeStates())
+      verdict.add(nodes: await census.nodeStates(), causes: await census.unreadyCauses())
       verdict.note("trash", await census.trash())
       verdict.add(faults: [await census.podNetworkFault()].compactMap(\.self))
       let (reasons, hasHolder): ([String], Bool) = await census.virtualIPProblems()

@@ -106,7 +106,7 @@ enum FilterPlugin: String, CaseIterable, Sendable {
     guard pod.selects(NodeView(relabelled)) else { return [] }
     return [
       "the pod selects \(key)=\"\(other)\", but the node's value is \"\(value)\": change the selector, or start the "
-        + "machine with --control-plane-label=\(other.isEmpty ? "''" : other)"
+        + "machine with --control-plane-label\(other.isEmpty ? " ''" : "=true")"
     ]
   }
 
