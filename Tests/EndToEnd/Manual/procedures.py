@@ -221,6 +221,8 @@ class Procedures(unittest.TestCase):
 
         shutil.copy(old.disk / "backup.tar", new.disk)
         write_script(new.programs / "martlet", WITHOUT_SYSTEMD)
+        # A test machine's /var/lib is an overlay, on which no pod can run.
+        new.run(["sh", "-ec", "mkdir -p data /var/lib/martlet; mount --bind data /var/lib/martlet"])
         run_pages(new, "Docs/Cluster/Backup.md:restore")
         restored = new.run("kubectl --kubeconfig /var/lib/martlet/kubeconfig set env deployment/web --list".split())
         self.assertIn("VERSION=2", restored.output)

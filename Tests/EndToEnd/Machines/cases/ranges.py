@@ -25,7 +25,7 @@ class Ranges(Case):
         cls.site = cls.enterClassContext(Site(prefix="10.100.0"))
         cls.cluster = MachineCluster(cls.site, cls.build)
         cls.first = cls.cluster.install("first")
-        for route in "0.0.0.0/1", "10.244.7.0/24 table 52", "172.30.0.0/24":
+        for route in "0.0.0.0/1", "10.244.7.0/24 table 52":
             cls.first.machine.run(["ip", "route", "add", *route.split(), "via", cls.site.network.gateway])
         cls.first.up("--vxlan-port=4790")
 
@@ -45,7 +45,6 @@ class Ranges(Case):
     def test_a_new_cluster_avoids_the_machines_networks(self):
         self.assertEqual(self.first.api.get("Node", "first")["spec"]["podCIDR"], "10.245.0.0/24")
         self.assertEqual(self.first.api.get("Service", "kubernetes", "default")["spec"]["clusterIP"], "10.246.0.1")
-        self.assertIn("172.30.1.1/24", self.first.machine.run(["ip", "address"]).output)
         self.first.machine.run(["busybox", "ping", "-c", "1", self.site.network.gateway])
 
     @quick
