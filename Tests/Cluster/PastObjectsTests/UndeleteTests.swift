@@ -135,18 +135,20 @@ private func plan(_ objects: [Value]) -> UndeletePlan {
     )
     #expect(ObjectVersions.Version.managers(of: new, after: old) == ["b"])
   }
-}
 
-@Test(arguments: [("True", 1), ("False", 0)])
-func onlyAnAutoscalersZeroComesBackWithAReplica(isScaledToZero: String, replicas: Int) {
-  let metadata: Value = ["name": "worker", "namespace": "shop"]
-  let workload: Value = ["apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": ["replicas": 0]]
-  let autoscaler: Value = [
-    "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata,
-    "spec": ["scaleTargetRef": ["kind": "Deployment", "name": "worker"]],
-    "status": ["conditions": [["type": "ScaledToZero", "status": Value(isScaledToZero)]]],
-  ]
-  let candidates = [workload, autoscaler].map { UndeletePlan.Candidate(object: $0) }
-  let manifests = UndeletePlan(candidates, claims: ClaimReturns()).manifests
-  #expect(manifests.first { $0["kind"] == "Deployment" }?["spec"]["replicas"].int == replicas)
+  @Test(arguments: [("True", 1), ("False", 0)])
+  func onlyAnAutoscalersZeroComesBackWithAReplica(isScaledToZero: String, replicas: Int) {
+    let metadata: Value = ["name": "worker", "namespace": "shop"]
+    let workload: Value = [
+      "apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": ["replicas": 0],
+    ]
+    let autoscaler: Value = [
+      "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata,
+      "spec": ["scaleTargetRef": ["kind": "Deployment", "name": "worker"]],
+      "status": ["conditions": [["type": "ScaledToZero", "status": Value(isScaledToZero)]]],
+    ]
+    let candidates = [workload, autoscaler].map { UndeletePlan.Candidate(object: $0) }
+    let manifests = UndeletePlan(candidates, claims: ClaimReturns()).manifests
+    #expect(manifests.first { $0["kind"] == "Deployment" }?["spec"]["replicas"].int == replicas)
+  }
 }
