@@ -65,8 +65,8 @@ extension PageEndpoints {
   private func hasNoHeartbeat(_ object: StoredObject) -> Bool {
     let prefix: String = ClusterClocks.leasePrefix
     guard reader.cache.get(key: "\(prefix)kube-node-lease/\(object.name)", prefix: prefix) == nil else { return false }
-    let node: NodeView = NodeView(object.valueWithoutManagers)
-    return node.hasMartletAgent == true && !OlderBuild.lacks(.newest, node)
+    let reported: String? = object.valueWithoutManagers["status"]["nodeInfo"]["kubeProxyVersion"].string
+    return !OlderBuild.lacks(.newest, newest: reported)
   }
 
   func addMachines(to verdict: inout Verdict, by clocks: ClusterClocks) {
