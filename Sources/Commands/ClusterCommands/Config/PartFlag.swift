@@ -22,12 +22,12 @@ struct PartFlag: Equatable {
   var title: String { "\(part).\(name)" }
 
   /// The same for flags that need each other, so that the refusal of one doesn't bring a complaint about its absence.
-  private var family: String {
+  var family: String {
     let families: [String: String] = [
       "audit-policy-file": "audit-log-path", "oidc-issuer-url": "oidc-client-id",
       "tls-cert-file": "tls-private-key-file",
     ]
-    return families[name] ?? name
+    return "\(part).\(families[name] ?? name)"
   }
 
   var meaning: Meaning {

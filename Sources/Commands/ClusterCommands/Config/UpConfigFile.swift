@@ -186,6 +186,13 @@ struct UpConfigFile {
   }
 
   private func reportFaults(beside given: [String]) throws {
+    func partFlag(of setting: Setting) -> PartFlag? {
+      let prefix: String = "--extra-config="
+      guard let only: String = setting.arguments.first, setting.arguments.count == 1, only.hasPrefix(prefix) else {
+        return nil
+      }
+      return try? PartFlag(String(only.dropFirst(prefix.count)))
+    }
     let search: Culprits<Setting> = Culprits(
       failure: { settings in
         let arguments: [String] = S3Flags.normalise(["up"] + settings.flatMap(\.arguments) + given.dropFirst())
@@ -193,8 +200,8 @@ struct UpConfigFile {
           return UpCommand.message(for: error)
         }
         return nil
-      }, flags: { Array(Self.withAlternatives($0.arguments)) },
-      family: { Self.family(of: $0.key) ?? $0.arguments.joined(separator: " ") })
+      }, flags: { Array(Self.withAlternatives($0.arguments)) + [partFlag(of: $0)?.name].compactMap(\.self) },
+      family: { Self.family(of: $0.key) ?? partFlag(of: $0)?.family ?? $0.arguments.joined(separator: " ") })
     let broken: [String] = refused.compactMap { Self.family(of: $0.key) }
     let rest: [Setting] = settings(beside: given).filter { Self.family(of: $0.key).map(broken.contains) != true }
     let faults: [(key: String?, reason: String)] =
