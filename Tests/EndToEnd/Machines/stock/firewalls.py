@@ -16,8 +16,8 @@ def _down_takes_rules_back(bench: Bench) -> None:
 
 
 def docker(bench: Bench) -> str:
-    # Docker drops forwarded packets only if it was Docker that enabled forwarding.
-    bench.vm.run("sysctl net.ipv4.ip_forward=0; systemctl start docker")
+    # Docker sets this policy only if it was Docker that enabled forwarding, and a running agent keeps that enabled.
+    bench.vm.run("systemctl start docker; iptables -P FORWARD DROP")
     note = check_paths(bench)
     _down_takes_rules_back(bench)
     expect("Docker's policy", bench.vm.run("iptables -S FORWARD").splitlines()[0], "-P FORWARD DROP")
