@@ -76,7 +76,10 @@ class CSIVolumes(NodeCase):
         return claimed(name)
 
     def claim_status(self, name):
-        return self.api.get("PersistentVolumeClaim", name, self.namespace)["status"]
+        """Leaves out the condition Unused, which every bound claim has from 1.37 on."""
+        status = self.api.get("PersistentVolumeClaim", name, self.namespace)["status"]
+        conditions = [found for found in status.pop("conditions", []) if found["type"] != "Unused"]
+        return status | ({"conditions": conditions} if conditions else {})
 
     def secret(self, name):
         self.api.apply(manifest("Secret", name, self.namespace, stringData={"key": name}))
