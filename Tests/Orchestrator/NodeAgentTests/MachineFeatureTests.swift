@@ -64,11 +64,11 @@ import Testing
       ["destination": "/data/", "type": "bind", "source": "/v", "options": ["rw"]],
       ["destination": "/data/fixed", "type": "bind", "source": "/w", "options": ["ro"]],
     ]
-    let places: [String?] = ["/work/a", "/database", "/data/./a", "/", "/data", "/data/fixed/a", "/dev/a"].map { path in
+    let places: [String?] = ["/app/a", "/database", "/data/./a", "/", "/data", "/data/fixed/a", "/dev/a"].map { path in
       WorkingDirectory(["process": ["cwd": Value(path)], "mounts": mounts], rootFileSystem: "/root")
         .map { ([$0.root] + $0.names).joined(separator: "/") }
     }
-    #expect(places == ["/root/work/a", "/root/database", "/v/a", nil, nil, nil, nil])
+    #expect(places == ["/root/app/a", "/root/database", "/v/a", nil, nil, nil, nil])
   }
 
   @Test func `a working directory never leaves its root by a link`() throws {

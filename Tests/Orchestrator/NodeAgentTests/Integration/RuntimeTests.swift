@@ -299,7 +299,7 @@ struct RuntimeTests {
     var configuration = try await fixture.container(
       "locked",
       "for p in /all/a /all/disk/a /file /top/a /top/disk/a .; do touch $p && echo $p; done >/dev/termination-log")
-    configuration.workingDirectory = "/work/deep"
+    configuration.workingDirectory = "/app/deep"
     configuration.mounts = [
       .init(source: volume, target: "/all", isReadOnly: true, isReadOnlyBelow: true),
       .init(source: volume + "/file", target: "/file", isReadOnly: true, isReadOnlyBelow: true),
