@@ -2,6 +2,7 @@ import Foundation
 import Linux
 import Machines
 import Primitives
+import StoreMember
 
 /// The command line of a machine's last `martlet up`, so that `martlet rejoin` can start it with the same flags.
 public struct LastStart: Codable, Equatable, Sendable {
@@ -26,16 +27,6 @@ public struct LastStart: Codable, Equatable, Sendable {
     (try? Disk.read("\(directory)/\(fileName)")).flatMap { try? JSONDecoder().decode(Self.self, from: Data($0)) }
   }
 
-  /// The flags without those that name the data directory or a cluster to join.
-  public var settings: [String] {
-    let omitted: Set<Substring> = ["--data-dir", "--join", "--ca-cert-hash", "--control-plane"]
-    var isKept: Bool = false
-    return arguments.filter { word in
-      if word.hasPrefix("--") { isKept = !omitted.contains(word.prefix { $0 != "=" }) }
-      return isKept
-    }
-  }
-
   /// Replaces this process by that command.
   ///
   /// - Parameter directory: where the data directory is now. It may have been moved.
@@ -53,5 +44,32 @@ public struct LastStart: Codable, Equatable, Sendable {
     let executable: String = NodeFiles.ownExecutable
     execv(executable, ([executable] + arguments).map { strdup($0) } + [nil])
     throw StartFailure("cannot start \(executable): \(errorText(errno))")
+  }
+}
+
+extension LastStart {
+  /// The service's stored command, which earlier releases have recorded too.
+  public init(_ service: ServiceSettings) {
+    self.init(
+      arguments: JoinCredential.extract(from: service.arguments).rest,
+      workingDirectory: service.workingDirectory ?? "/", isService: true)
+  }
+
+  /// The shell command that starts a restored machine with the same flags; nil if the last start wasn't `martlet up`.
+  ///
+  /// - Parameter words: flags that replace the recorded ones of their names, and their values, quoted for a shell.
+  public func commandAfterRestore(with words: [String]) -> String? {
+    guard arguments.first == "up" else { return nil }
+    // The restored machine founds the cluster, and the restore has chosen its store's ports.
+    let omitted: [String] = ["--store-ports", "--join", "--ca-cert-hash", "--control-plane"] + words
+    var isKept: Bool = false
+    let kept: [String] = arguments.filter { word in
+      if word.hasPrefix("--") { isKept = !omitted.contains(String(word.prefix { $0 != "=" })) }
+      return isKept
+    }
+    // Any value may be a relative path.
+    let isElsewhere: Bool = !kept.isEmpty && workingDirectory != FileManager.default.currentDirectoryPath
+    return (isElsewhere ? "cd \(workingDirectory.shellWord); " : "")
+      + (["martlet", "up"] + words + kept.map(\.shellWord)).joined(separator: " ")
   }
 }

@@ -248,22 +248,27 @@ extension ClusterSnapshotCommand {
     private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore, flags: [String]) {
       print("Restored \(directory) at revision \(outcome.revision).")
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
-      let service: String = directory == SystemService.dataDirectory.map(DataDirectory.resolved) ? " --service" : ""
-      let portFlag: String = restore.storePorts == [2379, 22379, 32379] ? "" : " --store-ports \(storePorts)"
-      let lastStart: LastStart? = LastStart.read(in: directory)
-      let last: String = lastStart?.settings.map(\.shellWord).joined(separator: " ") ?? ""
-      let saved: String =
-        !service.isEmpty && Disk.exists(ServiceSettings.path)
-        ? " They are in \(ServiceSettings.path)."
-        : last.isEmpty ? "" : " This machine last ran with: \(LogLines.escaped(last))"
+      let isService: Bool = directory == SystemService.dataDirectory.map(DataDirectory.resolved)
       let isRehearsal: Bool = restore.history.claim.isRehearsal
-      let kept: String = portFlag + LogLines.escaped(flags.map { " " + $0 }.joined())
+      var words: [String] = (isService ? ["--service"] : []) + (isRehearsal ? ["--no-node"] : [])
+      words += ["--data-dir", directory.shellWord]
+      if restore.storePorts != [2379, 22379, 32379] { words += ["--store-ports", storePorts] }
+      words += flags
+      // A backup holds no flags, so only a machine that has run knows them.
+      let service: ServiceSettings? = isService ? try? ServiceSettings.load() : nil
+      let lastStart: LastStart? = service.map { LastStart($0) } ?? LastStart.read(in: directory)
+      let recorded: String? = lastStart?.commandAfterRestore(with: words)
+      let advice: String =
+        recorded != nil
+        ? "It has the flags of this machine's last start."
+        : "Neither the backup nor this machine records the earlier flags, so you must add them, such as --config, "
+          + "--advertise-address and the flags of snapshots and the archive."
+      let command: String = recorded ?? (["martlet", "up"] + words).joined(separator: " ")
       print(
         """
-        Start the \(isRehearsal ? "REHEARSAL without pods" : "cluster") with this command, and add the flags that \
-        the cluster had before.\(saved)
+        Start the \(isRehearsal ? "REHEARSAL without pods" : "cluster") with this command. \(advice)
 
-          martlet up\(service)\(isRehearsal ? " --no-node" : "") --data-dir \(directory)\(kept)
+          \(LogLines.escaped(command))
 
         """)
       guard isRehearsal else { return print("Then run 'martlet rejoin' on each other machine.") }
