@@ -385,7 +385,7 @@ folder("Tests/Orchestrator") {
   tests("HealthEvidenceTests").uses("ClusterHealth HealthEvidence KubeAPI")
   tests("KubeClientTests")
     .uses("HostEnvironment KubeAPI HTTP1Client HTTPServer KubeClient TestKit Logging NIOCore NIOEmbedded NIOPosix")
-    .uses("NIOSSL Primitives")
+    .uses("NIOSSL Primitives Diagnostics")
   tests("APIServerTests", data: ["Integration/Golden", "Integration/ControlPlane/Golden"])
     .uses("HostEnvironment Primitives KubeAPI APIServer EtcdTransport HTTP1Client HTTPServer ClusterSettings")
     .uses("ClusterPlan Machines KubeClient Controllers Manifests Prometheus Scheduler TestKit PKI KubeKinds Crypto")

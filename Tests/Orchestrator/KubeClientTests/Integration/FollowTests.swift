@@ -1,6 +1,8 @@
+import Diagnostics
 import Foundation
 import HTTP1Client
 import Logging
+import Synchronization
 import TestKit
 import Testing
 
@@ -46,6 +48,34 @@ struct FollowTests {
     }
     following.cancel()
     for server in servers { try await server.stop() }
+  }
+
+  @Test("gets one warning for each cause while it is broken")
+  func broken() async throws {
+    let path: String = folder.path + "/kubeconfig"
+    try Data(try #require(Certificate.shared).pem).write(to: URL(fileURLWithPath: folder.path + "/ca.crt"))
+    try write("first", to: "token")
+    try write(kubeconfig(port: 1), to: "kubeconfig")
+    let known: Kubeconfig = try Kubeconfig(path: path)
+    let client: APIClient = try APIClient(known, userAgent: "test")
+    let lines: Lines = Lines()
+    let log: Logger = Logger(
+      label: "test", factory: LogLines { line in lines.all.withLock { $0.append(line) } }.handler)
+    let following: Task<Void, Never> = Task {
+      await client.follow(path, known: known, every: .milliseconds(20), log: log)
+    }
+    defer { following.cancel() }
+    for (text, cause) in [("nonsense", "not a mapping"), ("users: []", "no current-context")] {
+      try write(text, to: "kubeconfig")
+      try await eventually { lines.all.withLock { $0.contains { $0.contains(cause) && $0.contains(path) } } }
+      try await Task.sleep(for: .milliseconds(200))
+    }
+    let count: Int = lines.all.withLock { $0.count }
+    #expect(count == 2)
+  }
+
+  private final class Lines: Sendable {
+    let all: Mutex<[String]> = Mutex([])
   }
 
   private func eventually(_ condition: () async throws -> Bool) async throws {

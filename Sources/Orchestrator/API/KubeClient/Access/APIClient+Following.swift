@@ -17,10 +17,10 @@ extension APIClient {
   ) async {
     var known = known
     let watch: FileWatch = FileWatch(interval: interval)
-    // A kubeconfig that can't be used may name other files, which are not watched.
-    var hasFailed: Bool = false
-    while (try? await watch.wait(for: [path] + known.namedFiles, polls: hasFailed)) != nil {
-      hasFailed = false
+    // Why the last reload failed. Such a kubeconfig may name other files, which are not watched, so the loop polls.
+    var problem: String?
+    while (try? await watch.wait(for: [path] + known.namedFiles, polls: problem != nil)) != nil {
+      let logged: String? = problem.take()
       do {
         var found = try Kubeconfig(path: path)
         if !servers.isEmpty { found.servers = servers }
@@ -32,9 +32,11 @@ extension APIClient {
         known = found
         log.info("reloaded the credentials from {path}", metadata: ["path": "\(path)"])
       } catch {
-        hasFailed = true
-        // Half-written, or gone: what is known may well go on working.
-        log.debug("cannot reload the kubeconfig: {error}", metadata: ["error": "\(error)"])
+        problem = "\(error)"
+        guard problem != logged else { continue }
+        log.warning(
+          "cannot reload {path}; the last good credentials stay in use: {error}",
+          metadata: ["path": "\(path)", "error": "\(error)"])
       }
     }
   }
