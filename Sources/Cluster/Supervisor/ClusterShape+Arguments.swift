@@ -47,8 +47,7 @@ extension ClusterShape {
     return own + origin + security + storeProtection + storeBudget + storeMetrics(member) + options.archiveFlags
   }
 
-  /// The members' settings that spare the disk. They are no flags, since the program's file may be replaced by an
-  /// earlier release while this supervisor runs. That refuses an unknown flag, but only warns of an unknown variable.
+  /// The members' settings that spare the disk.
   static let storeEnvironment: [String: String] = [
     // Events expire by leases of an hour, and minutes don't matter to them. This is etcd's interval.
     "ETCD_LONG_LEASE_CHECKPOINT_INTERVAL": "5m",

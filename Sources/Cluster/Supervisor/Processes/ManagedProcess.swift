@@ -35,10 +35,9 @@ final class ManagedProcess {
   var network = Network.machine
   /// Variables beside the supervisor's own.
   var environment: [String: String] = [:]
-  var executable: String = ManagedProcess.ownExecutable
-
-  /// Read once: after an upgrade, the kernel reports the path of the deleted binary.
-  static let ownExecutable: String = Executable.ownPath ?? ""
+  /// Nil for the supervisor's own program, even after another release has replaced its file. That release might refuse
+  /// the arguments.
+  var executable: String?
 
   private static let origin: ContinuousClock.Instant = .now
   /// The present, as the histories count it.
@@ -79,7 +78,7 @@ final class ManagedProcess {
     guard log >= 0 else { throw StartFailure("cannot write \(logPath): \(errorText(errno))") }
     defer { close(log) }
     if hasOwnLog { logStart = max(0, lseek(log, 0, SEEK_END)) }
-    var child = ChildProcess(executable, arguments)
+    var child = ChildProcess(executable ?? NodeFiles.ownExecutable, arguments)
     child.name = "martlet"
     child.environment = nil
     child.output = log

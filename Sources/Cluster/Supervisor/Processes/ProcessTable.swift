@@ -18,7 +18,8 @@ final class ProcessTable {
   let runDirectory: RunDirectory
   /// Whether the supervisor was asked to stop.
   let isStopping: () -> Bool
-  var executable: String = ManagedProcess.ownExecutable
+  /// Nil for the supervisor's own program.
+  var executable: String?
   /// `--extra-config`, by subcommand.
   var extraFlags: [String: [String]] = [:]
   /// How long the processes may be idle before a start is given up; nil for no limit.
