@@ -286,11 +286,8 @@ struct ComponentOptions: ParsableArguments {
   }
 
   /// This process among all that compete for a lease: host, process and moment.
-  ///
-  /// A process that may hold a long Lease adds a number to its pid that exceeds every pid. At a start, earlier releases
-  /// free a Lease only if no process has that pid, and after a reboot another process may have the true one.
   static func identity(in election: LeaderElection.Settings) -> String {
-    let pid: Int = Int(getpid()) + (election.watchdog == nil ? 0 : 10_000_000)
+    let pid: Int = Int(getpid()) + (election.watchdog == nil ? 0 : SupervisedLease.pidOffset)
     var buffer = [CChar](repeating: 0, count: 256)
     gethostname(&buffer, buffer.count - 1)
     let host = String(

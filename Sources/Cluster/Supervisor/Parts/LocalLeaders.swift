@@ -10,9 +10,6 @@ import Primitives
 /// The machine's store member is removed before they stop. Their own API server then has no store, so they can't
 /// release their Leases, and the other machines would wait for those to expire.
 public struct LocalLeaders: Sendable {
-  /// See `ComponentOptions.identity`.
-  private static let pidOffset: Int = 10_000_000
-
   let host: String
   /// The host's name isn't enough, because another machine may have the same.
   let pids: [Int]
@@ -36,7 +33,7 @@ public struct LocalLeaders: Sendable {
 
   func includes(holder: String) -> Bool {
     guard let (name, pid) = LeaderLeases.process(ofHolder: holder) else { return false }
-    return name == host.lowercased() && pids.contains(Int(pid) % Self.pidOffset)
+    return name == host.lowercased() && pids.contains(Int(pid) % SupervisedLease.pidOffset)
   }
 }
 

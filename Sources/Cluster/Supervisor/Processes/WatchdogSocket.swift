@@ -3,6 +3,7 @@ import Glibc
 import KubeClient
 import Linux
 import Logging
+import NIOCore
 import Primitives
 import Synchronization
 
@@ -12,7 +13,6 @@ import Synchronization
 /// needn't wake for it.
 public final class WatchdogSocket: WatchedLeader {
   /// The environment variable that gives the parts the machine's name, a space and the sockets' folder.
-  /// An earlier release ignores it, where it would refuse a flag.
   private static let variable: String = "MARTLET_WATCHDOG"
 
   /// The directory of the sockets, whose own path may be too long for a socket address.
@@ -78,11 +78,8 @@ public final class WatchdogSocket: WatchedLeader {
 
   private static func makeSocket() -> CInt { socket(AF_UNIX, CInt(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0) }
 
-  private static var milliseconds: Int {
-    var time: timespec = timespec()
-    clock_gettime(CLOCK_MONOTONIC, &time)
-    return time.tv_sec * 1_000 + time.tv_nsec / 1_000_000
-  }
+  /// NIO reads `CLOCK_MONOTONIC`, which is the same in all processes.
+  private static var milliseconds: Int { Int(NIODeadline.now().uptimeNanoseconds / 1_000_000) }
 
   /// The part's next report fails, upon which it returns to the ordinary timing.
   func refuseReports() {

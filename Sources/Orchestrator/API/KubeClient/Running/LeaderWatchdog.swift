@@ -21,6 +21,13 @@ import KubeAPI
 // The supervisor frees only the Lease of a process that can never run again. A leader that finds its Lease shortened
 // keeps the ordinary timing for ten minutes, in which the supervisor learns of the new machine.
 
+extension SupervisedLease {
+  /// A process that may hold a long Lease adds this number, which exceeds every pid, to the pid in its identity. At a
+  /// start, earlier releases free a Lease only if no process has that pid, and after a reboot another process may have
+  /// the true one.
+  public static let pidOffset: Int = 10_000_000
+}
+
 /// A leader's connection to its supervisor.
 public final class WatchdogLink: Sendable, Equatable {
   let machine: String
