@@ -15,6 +15,11 @@ final class SimulatedSupervisor: @unchecked Sendable {
 
   func run() async throws {
     let isNode: Bool = cluster.nodes.contains { $0.machine === machine }
+    // `martlet up` sends no record before its API server and its agent have started, so the machine stays silent.
+    let awaited: [Component] = cluster.components.filter {
+      $0.machine === machine && [Program.apiserver, .kubelet].contains($0.program)
+    }
+    while awaited.contains(where: \.isDown) { try await world.sleep(for: .seconds(1)) }
     var ledger: CheckLedger = CheckLedger()
     while true {
       let attempts: [Attempt] = cluster.components.filter { $0.machine === machine }.map {
