@@ -129,16 +129,30 @@ extension UpOptions {
     let foreseen: [String: [String]] = ClusterShape.foreseenArguments(bare)
     // At a boot, a disk or an address may come late. That must not keep down a cluster that can run without the part.
     let isAttended: Bool = flags.service || !Disk.mayExist("\(directory)/\(MachineState.fileName)")
-    let found: [PartCheck.Refusal] = ClusterShape.parts.flatMap { part -> [PartCheck.Refusal] in
+    var found: [PartCheck.Refusal] = ClusterShape.parts.flatMap { part -> [PartCheck.Refusal] in
       let check: PartCheck = PartCheck(
         part: part, own: (foreseen[part] ?? []) + (bare.extra[part] ?? []),
         directory: isAttended || ["store", "apiserver"].contains(part) ? directory : nil,
         // The Ingress waits for its address, which may be the virtual IP.
-        checksAddresses: part != "ingress" && !(part == "proxy" && flags.isolateNetwork))
+        checksAddresses: part != "ingress" && !(part == "proxy" && flags.isolateNetwork),
+        isDispensable: part == "store" && !isAttended)
       return check.refusals(of: given)
     }
+    if isAttended { found += portClashes(among: given) }
     return (found + given.compactMap { flag in conflict(of: flag).map { (flag, $0) } }).map { flag, message in
       (flag, "\(flag?.title ?? "--extra-config"): \(message)")
+    }
+  }
+
+  /// The flags that give a part a port that another part needs. Of two flags that clash, the later one is refused.
+  private func portClashes(among given: [PartFlag]) -> [PartCheck.Refusal] {
+    let ports: [NeededPort] = ClusterShape.foreseenPorts(self)
+    func position(_ port: NeededPort) -> Int { given.lastIndex { $0.part == port.part && $0.name == port.flag } ?? -1 }
+    return given.indices.compactMap { index -> PartCheck.Refusal? in
+      let own: [NeededPort] = ports.filter { position($0) == index }
+      guard let other = ports.first(where: { position($0) < index && own.contains(where: $0.clashes) })
+      else { return nil }
+      return (given[index], "port \(other.number) is already taken by \(other.part).\(other.flag)")
     }
   }
 

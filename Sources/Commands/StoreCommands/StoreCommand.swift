@@ -7,6 +7,7 @@ import Logging
 import Primitives
 import Replica
 import StoreMember
+import TransportSecurity
 
 #if canImport(Glibc)
   import Glibc
@@ -205,5 +206,20 @@ extension StoreCommand: CheckedPart {
   func checkValues() throws {
     _ = (try StoreLogOutputs(operation), try level())
     _ = try MemberServer(StoreConfiguration(self), log: Logger(label: "store") { _ in SwiftLogNoOpLogHandler() })
+  }
+
+  /// Reads the TLS files that the member would read. It ignores those for clients unless a URL asks for TLS.
+  func checkFiles() throws {
+    func check(_ certificate: String, _ key: String, ca: String = "") throws {
+      if Disk.exists(certificate), Disk.exists(key) { _ = try TLSFile.pair(certificate: certificate, key: key) }
+      if Disk.exists(ca) { _ = try TLSFile.certificates(ca) }
+    }
+    let urls: [String?] = [listenClientUrls, operation.listenClientHttpUrls, operation.listenMetricsUrls]
+    if !security.autoTls, urls.contains(where: { $0?.contains("https://") == true }) {
+      try check(security.certFile, security.keyFile, ca: security.trustedCaFile)
+    }
+    guard !security.peerAutoTls, !security.peerCertFile.isEmpty else { return }
+    try check(security.peerCertFile, security.peerKeyFile, ca: security.peerTrustedCaFile)
+    try check(security.peerClientCertFile, security.peerClientKeyFile)
   }
 }

@@ -232,6 +232,60 @@ import Testing
     #expect(message.contains("kube-apiserver-arg") && message.contains(cause) && !message.contains("together"))
   }
 
+  /// The lines with which `martlet up` refuses extra flags.
+  private func refusals(_ flags: String..., in directory: String) -> [String] {
+    let given: [String] = ["up", "--no-node", "--advertise-address=127.0.0.1", "--data-dir", directory]
+    do { _ = try options(of: given + flags.map { "--extra-config=" + $0 }) } catch {
+      return (error as? UsageFailures)?.lines ?? ["\(error)"]
+    }
+    return []
+  }
+
+  @Test func aLogThatCannotBeWrittenIsRefusedAndNothingIsCreated() throws {
+    let folder: TestFolder = TestFolder()
+    let (root, data): (String, String) = (folder.path, folder.path + "/data")
+    try "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}".write(
+      toFile: root + "/file", atomically: false, encoding: .utf8)
+    let (policy, log): (String, String) = ("apiserver.audit-policy-file=\(root)/file", "apiserver.audit-log-path=")
+    #expect(refusals(policy, log + root, "store.log-outputs=stderr,\(root)/no/log", in: data).count == 2)
+    #expect(refusals(policy, log + root + "/file/log", "store.wal-dir=\(root)/file", in: data).count == 2)
+    #expect(refusals(policy, log + root, log + root + "/new/log", "store.wal-dir=\(root)/wal", in: data) == [])
+    #expect(refusals("store.log-outputs=/dev/stderr,\(root)/log,file://\(data)/logs/more", in: data) == [])
+    #expect(try FileManager.default.contentsOfDirectory(atPath: root) == ["file"])
+    // A machine that has run may start without its member.
+    try "{}".write(toFile: root + "/machine.json", atomically: false, encoding: .utf8)
+    #expect(refusals("store.wal-dir=\(root)/file", in: root) == [])
+    withExtendedLifetime(folder) {}
+  }
+
+  @Test func twoPartsCannotNeedOnePort() {
+    let data: String = "/no/data"
+    #expect(
+      refusals("scheduler.secure-port=7000", "controllers.secure-port=7000", in: data)
+        == ["controllers.secure-port: port 7000 is already taken by scheduler.secure-port"])
+    #expect(
+      refusals("scheduler.secure-port=22380", "store.listen-metrics-urls=http://0.0.0.0:6443", in: data).count == 2)
+    #expect(refusals("scheduler.secure-port=6443", "scheduler.bind-address=127.0.0.2", in: data) == [])
+    #expect(refusals("scheduler.secure-port=0", "controllers.secure-port=0", in: data) == [])
+    #expect(refusals("scheduler.metrics-bind-address=127.0.0.1:6443", in: data) == [])
+  }
+
+  @Test(.needs("openssl")) func theStoresCertificatesAreReadIfItUsesThem() throws {
+    let files: TestCertificates = try TestCertificates()
+    for name in ["a", "b"] { try files.issueAuthority(name) }
+    func lines(_ prefix: String, _ certificate: String, _ key: String) -> String {
+      refusals(
+        "store.\(prefix)cert-file=\(files.path(certificate))", "store.\(prefix)key-file=\(files.path(key))",
+        in: "/no/data"
+      ).joined()
+    }
+    #expect(lines("peer-", "a.crt", "a.key") == "")
+    #expect(lines("peer-", "a.crt", "b.key").contains("does not match"))
+    #expect(lines("peer-", "a.key", "a.key").contains("holds no certificate"))
+    #expect(lines("", "a.crt", "b.key") == "")
+    withExtendedLifetime(files) {}
+  }
+
   @Test func aKubeletConfigurationBecomesFlags() throws {
     let folder: TestFolder = TestFolder()
     func node(_ fields: String) throws -> [String]? {

@@ -1,5 +1,6 @@
 import ArgumentParser
 import DeclaredFlags
+import Foundation
 import Glibc
 import Linux
 import Machines
@@ -32,6 +33,9 @@ struct PartCheck {
   var directory: String?
   /// Whether the part listens in the machine's own network.
   var checksAddresses: Bool = false
+  /// Whether the start may go on although the part fails, as it does without a store member whose disk has died. The
+  /// part's files must then only exist.
+  var isDispensable: Bool = false
 
   func refusals(of all: [PartFlag]) -> [Refusal] {
     let flags: [PartFlag] = all.filter { $0.part == part }
@@ -46,7 +50,14 @@ struct PartCheck {
     let search: Culprits<PartFlag> = Culprits(
       failure: { $0.lazy.compactMap(lack).first ?? failure(of: $0, depth: depth) }, flags: { [$0.name] },
       family: \.family)
-    return refused + search.find(in: passed).faults.map { ($0.setting, $0.message) }
+    // A flag's last value counts.
+    let logs: [Refusal] = ["audit-log-path", "log-outputs", "wal-dir"].compactMap { name -> Refusal? in
+      guard let flag = passed.last(where: { $0.name == name }), let problem = unwritablePath(of: flag) else {
+        return nil
+      }
+      return (flag, problem)
+    }
+    return refused + search.find(in: passed).faults.map { ($0.setting, $0.message) } + logs
   }
 
   private func failure(of flags: [PartFlag], depth: Depth) -> String? {
@@ -62,7 +73,7 @@ struct PartCheck {
     let readsFiles: Bool = depth == .machine && !flags.contains { isPending($0) || Disk.type($0.value) == S_IFIFO }
     do {
       try checked.checkValues()
-      if readsFiles { try checked.checkFiles() }
+      if readsFiles, !isDispensable { try checked.checkFiles() }
       return nil
     } catch { return readsFiles || error is UsageFailure ? "\(error)" : nil }
   }
@@ -71,6 +82,39 @@ struct PartCheck {
   private func isPending(_ flag: PartFlag) -> Bool {
     guard let directory, flag.value.contains("/"), !Disk.mayExist(flag.value) else { return false }
     return DataDirectory.resolved(flag.value).hasPrefix(DataDirectory.resolved(directory) + "/")
+  }
+
+  /// Why the part couldn't write a log that the flag names by an absolute path. Creates nothing.
+  private func unwritablePath(of flag: PartFlag) -> String? {
+    guard let directory, !isDispensable else { return nil }
+    let isList: Bool = flag.name == "log-outputs"
+    let paths: [String] =
+      isList
+      ? flag.value.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")).split(separator: ",").map {
+        String($0.trimmingCharacters(in: .whitespaces).trimmingPrefix("file://"))
+      } : [flag.value]
+    let data: String = DataDirectory.resolved(directory) + "/"
+    func parent(_ path: String) -> String { "/" + path.split(separator: "/").dropLast().joined(separator: "/") }
+    // A path such as /dev/stdout means another file to the part.
+    for given in paths where given.hasPrefix("/") && !given.hasPrefix("/dev/") && !given.hasPrefix("/proc/") {
+      let path: String = DataDirectory.resolved(given)
+      var nearest: String = path
+      while nearest != "/", !Disk.exists(nearest), Disk.target(ofLink: nearest) == nil { nearest = parent(nearest) }
+      // A link that remains is dangling, and opening it may create its target.
+      if Disk.target(ofLink: nearest) != nil { continue }
+      if faccessat(AT_FDCWD, nearest == path ? path : nearest + "/.", W_OK, AT_EACCESS) != 0 {
+        return "can't write \(path): \(errorText(errno))"
+      }
+      if nearest == path, Disk.exists(path + "/.") != (flag.name == "wal-dir") {
+        return "\(path) is \(flag.name == "wal-dir" ? "not " : "")a directory"
+      }
+      // The store creates no folder for its log, but the start creates the data directory and folders in it.
+      let folder: String = parent(path) + "/"
+      if isList, !Disk.exists(folder), !folder.hasPrefix(data), !data.hasPrefix(folder) {
+        return "\(folder) doesn't exist"
+      }
+    }
+    return nil
   }
 
   /// The file or the address that the flag names and the machine lacks.

@@ -28,7 +28,8 @@ struct PartFlag: Equatable {
       "tls-cert-file": "tls-private-key-file", "kubelet-client-certificate": "kubelet-client-key",
       "etcd-certfile": "etcd-keyfile", "proxy-client-cert-file": "requestheader-client-ca-file",
       "proxy-client-key-file": "requestheader-client-ca-file", "cert-file": "key-file",
-      "peer-cert-file": "peer-key-file", "image-credential-provider-config": "image-credential-provider-bin-dir",
+      "peer-cert-file": "peer-key-file", "peer-client-cert-file": "peer-client-key-file",
+      "image-credential-provider-config": "image-credential-provider-bin-dir",
     ]
     return "\(part).\(families[name] ?? name)"
   }
