@@ -13,48 +13,50 @@ from collections.abc import Callable
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "prepare"))
 import api_servers
+from testkit.cluster import Server
 
 PODS = "/api/v1/namespaces/default/pods"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 WARM_UP, COUNTED = 10, 50
 
 
-def send(server: api_servers.Endpoint, method: str, path: str, body: dict, patch: str = "") -> None:
-    code, answer = server.call(method, path, body, content=f"application/{patch}-patch+json" if patch else api_servers.JSON)
-    if code not in (200, 201):
-        sys.exit(f"counts: {method} {path}: {code} {answer!r}")
+def send(server: Server, method: str, path: str, body: dict, patch: str = "") -> None:
+    content = f"application/{patch}-patch+json" if patch else api_servers.JSON
+    response = server.send(method, path, body, {"Accept": api_servers.JSON, "Content-Type": content})
+    if response.status not in (200, 201):
+        sys.exit(f"counts: {method} {path}: {response.status} {response.body!r}")
 
 
-def create(server: api_servers.Endpoint, name: str) -> None:
+def create(server: Server, name: str) -> None:
     send(server, "POST", PODS + "?fieldManager=controller",
          {"metadata": {"name": name, "labels": {"app": "web"}}, "spec": {"containers": [api_servers.CONTAINER]}})
 
 
-def bind(server: api_servers.Endpoint, name: str) -> None:
+def bind(server: Server, name: str) -> None:
     send(server, "POST", f"{PODS}/{name}/binding", {"metadata": {"name": name}, "target": {"kind": "Node", "name": "node"}})
 
 
-def report(server: api_servers.Endpoint, name: str) -> None:
+def report(server: Server, name: str) -> None:
     send(server, "PATCH", f"{PODS}/{name}/status?fieldManager=kubelet", {"status": api_servers.RUNNING}, "strategic-merge")
 
 
-def delete(server: api_servers.Endpoint, name: str) -> None:
+def delete(server: Server, name: str) -> None:
     """Deletes a pod in two requests: gracefully as its controller does, then at once as its kubelet does."""
     send(server, "DELETE", f"{PODS}/{name}", {})
     send(server, "DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0})
 
 
-def renew(server: api_servers.Endpoint, _: str) -> None:
+def renew(server: Server, _: str) -> None:
     now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     send(server, "PATCH", LEASES + "/node?fieldManager=kubelet", {"spec": {"renewTime": now}}, "merge")
 
 
-OPERATIONS: dict[str, Callable[[api_servers.Endpoint, str], None]] = {
+OPERATIONS: dict[str, Callable[[Server, str], None]] = {
     "pod-create": create, "pod-binding": bind, "pod-status": report, "pod-deletion": delete, "lease-renewal": renew}
 
 
-def watch(server: api_servers.Endpoint, path: str) -> None:
-    connection = api_servers.Endpoint(server.process, server.port).connection
+def watch(server: Server, path: str) -> None:
+    connection = server.connect()
     connection.request("GET", path + "?watch=true", headers={"Authorization": "Bearer admin"})
     threading.Thread(target=lambda: connection.sock.makefile("rb").read(), daemon=True).start()
 

@@ -15,8 +15,8 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "Scripts/prepare"))
-import api_servers
 from session import MERGE, Session
+from testkit.cluster import LocalCluster
 
 CONFIGURATION = """
 apiVersion: apiserver.config.k8s.io/v1
@@ -113,7 +113,7 @@ def ask_about_webhooks(session, port, authority):
 
 
 def answers(martlet, is_real):
-    with api_servers.Servers(martlet) as servers:
+    with LocalCluster(martlet) as servers:
         port, authority = start_webhook(servers)
         files = {"admission": CONFIGURATION.replace("FOLDER", str(servers.folder)), "events": EVENTS,
                  "logins": LOGINS.replace("PORT", str(port)), "token": "secret"}

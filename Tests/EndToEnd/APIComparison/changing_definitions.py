@@ -9,7 +9,6 @@ import base64
 import collections
 import concurrent.futures
 import contextlib
-import http.client
 import json
 import pathlib
 import random
@@ -23,6 +22,8 @@ import differences
 from custom_cases import DEFINITIONS, start_converter
 from random_definitions import Definition, Renamer
 from session import APPLY, JSON_PATCH, MERGE, Answer, Session, documented
+from testkit.client import CONNECTION_ERRORS
+from testkit.cluster import LocalCluster
 from testkit.paths import DEFAULT_PROGRAM_HELP, default_program
 from testkit.polling import Failure, wait_until
 
@@ -36,12 +37,12 @@ EXPLAINED = documented("Differences in responses")
 class Side:
     """One seed's connections to one API server and its store."""
 
-    def __init__(self, port, store_port):
-        self.session, self.store = Session(port), api_servers.Endpoint(None, store_port, secure=False)
+    def __init__(self, server, store):
+        self.session, self.store = Session(server.port), store.copy()
         self.revisions, self.watches = {}, []
 
     def close(self):
-        for connection in [self.session.connection, self.store.connection, *(watch for _, watch in self.watches)]:
+        for connection in [self.session.api.connection, self.store.connection, *(watch for _, watch in self.watches)]:
             connection.close()
 
     def send(self, *request):
@@ -68,15 +69,13 @@ class Side:
 
     def open_watch(self, path):
         def attempt():
-            connection = self.session.connect()
-            connection.request("GET", path + "&watch=1&timeoutSeconds=100", headers={"Authorization": "Bearer admin"})
-            response = connection.getresponse()
-            return response if response.status != 429 else connection.close()
+            response = self.session.api.open(path + "&watch=1&timeoutSeconds=100")
+            return response if response.status != 429 else response.close()
         return wait_until("a watch of " + path, attempt)
 
     def stored(self, group):
         start, end = (base64.b64encode(f"/registry/{group}{last}".encode()).decode() for last in "/0")
-        found = json.loads(self.store.call("POST", "/v3/kv/range", {"key": start, "range_end": end})[1]).get("kvs", [])
+        found = self.store.request("POST", "/v3/kv/range", {"key": start, "range_end": end}).json().get("kvs", [])
         objects = [json.loads(base64.b64decode(pair["value"])) for pair in found]
         return Answer(200, [value | {"metadata": value["metadata"]["name"]} for value in objects])
 
@@ -310,12 +309,12 @@ class Life:
         self.remove()
 
 
-def run_seed(seed, ports, webhook, options):
-    life = Life(seed, [Side(*pair) for pair in ports], webhook)
+def run_seed(seed, servers, webhook, options):
+    life = Life(seed, [Side(*pair) for pair in servers], webhook)
     try:
         life.run(options.changes)
         life.counts["same"] += 1
-    except (Failure, OSError, http.client.HTTPException) as failure:
+    except (Failure, *CONNECTION_ERRORS) as failure:
         life.counts["different"] += 1
         steps = life.steps if options.verbose else [f"{life.steps[-1]:.300}"]
         print(f"seed {seed}, step {len(life.steps)}: " + "\n".join(steps) + f"\n  {failure}")
@@ -339,11 +338,11 @@ def main():
     parser.add_argument("--verbose", action="store_true", help="print all steps of a seed that fails")
     options = parser.parse_args()
     seeds = sorted({seed for seeds in options.seeds for seed in seeds})
-    with api_servers.Servers(options.binary) as theirs, api_servers.Servers(options.binary) as ours:
-        ports = [(theirs.real().port, theirs.store.port), (ours.ours().port, ours.store.port)]
+    with LocalCluster(options.binary) as theirs, LocalCluster(options.binary) as ours:
+        servers = [(theirs.real(), theirs.store), (ours.ours(), ours.store)]
         webhook = start_converter(ours, Renamer)
         with concurrent.futures.ThreadPoolExecutor(options.at_once) as pool:
-            counts = sum(pool.map(lambda seed: run_seed(seed, ports, webhook, options), seeds), collections.Counter())
+            counts = sum(pool.map(lambda seed: run_seed(seed, servers, webhook, options), seeds), collections.Counter())
     print(f"{len(seeds)} seeds: {dict(counts)}")
     sys.exit(counts["same"] != len(seeds))
 

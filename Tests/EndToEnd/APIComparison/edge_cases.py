@@ -28,9 +28,7 @@ def spellings(session):
 
 
 def raw(session, path, **headers):
-    connection = session.connect()
-    connection.request("GET", path, headers={"Authorization": "Bearer admin"} | headers)
-    return connection.getresponse()
+    return session.api.open(path, headers)
 
 
 def framing(session):

@@ -79,7 +79,7 @@ def main():
     with api_servers.Servers(sys.argv[1]) as servers:
         (servers.folder / "policy").write_text("{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
         server = servers.api_server(servers.martlet, "apiserver", "--data-dir=.", "--audit-policy-file=policy", "--audit-log-path=audit")
-        parts = [servers.start(servers.martlet, part, f"--kubeconfig={name}.kubeconfig", "--secure-port=0", "--leader-elect=false")
+        parts = [servers.start(part, servers.martlet, part, f"--kubeconfig={name}.kubeconfig", "--secure-port=0", "--leader-elect=false")
                  for part, name in [("controllers", "controller-manager"), ("scheduler", "scheduler")]]
         session = Session(server.port)
         session.wait(201, "POST", url("v1/namespaces"), "{metadata: {name: compared}}")

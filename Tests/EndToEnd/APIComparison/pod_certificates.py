@@ -16,6 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from identities import RBAC, ROOT_USER, Cluster, agree, api_servers, node
+from testkit.cluster import LocalCluster
 
 GROUP = "/apis/certificates.k8s.io"
 PODS = "/api/v1/namespaces/default/pods"
@@ -208,7 +209,7 @@ def roles(cluster):
 
 
 def outcomes(is_real):
-    with api_servers.Servers(sys.argv[1]) as servers:
+    with LocalCluster(sys.argv[1]) as servers:
         server = servers.ours(like_real=False) if not is_real else servers.real(
             "--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction",
             "--feature-gates=ClusterTrustBundle=true,ClusterTrustBundleProjection=true,PodCertificateRequest=true",

@@ -1,13 +1,12 @@
 """An administrator's connection to one API server, which keeps the answers for the comparison."""
 
 import dataclasses
-import http.client
 import json
 import re
-import ssl
 
 import api_servers
 import yaml
+from testkit.client import APIClient
 from testkit.paths import ROOT
 
 MERGE, STRATEGIC = "application/merge-patch+json", "application/strategic-merge-patch+json"
@@ -37,24 +36,16 @@ class Answer:
 class Session:
     def __init__(self, port):
         self.port, self.answers = port, {}
-        self.connection = self.connect()
-
-    def connect(self):
-        return http.client.HTTPSConnection("127.0.0.1", self.port, context=ssl._create_unverified_context(), timeout=120)
+        self.api = APIClient(port, token="admin", seconds=120, keep_alive=True)
+        self.watch = self.api.watch
 
     def send(self, method, path, body=None, content=api_servers.JSON, **headers):
         """Sends a request. A `str` body is parsed as YAML and sent as JSON; `bytes` are sent unchanged. A list repeats a header."""
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(yaml.safe_load(body) if isinstance(body, str) else body).encode()
-        headers = {"Authorization": "Bearer admin", "User-Agent": "compare", "Content-Type": content} | headers
-        self.connection.putrequest(method, path, skip_accept_encoding="Accept-Encoding" in headers)
-        for name, values in (headers | {"Content-Length": len(body or b"")}).items():
-            for value in values if isinstance(values, list) else [values]:
-                self.connection.putheader(name, value)
-        self.connection.endheaders(body)
-        response = self.connection.getresponse()
+        response = self.api.send(method, path, body, {"User-Agent": "compare", "Content-Type": content} | headers)
         parse = {api_servers.JSON: json.loads, "application/yaml": yaml.safe_load}.get(response.headers["Content-Type"], bytes.decode)
-        return Answer(response.status, parse(response.read()), sorted(response.headers.get_all("Warning", [])))
+        return Answer(response.status, parse(response.body), sorted(response.headers.get_all("Warning", [])))
 
     def note(self, label, answer):
         self.answers[f"{len(self.answers)} {label}"] = answer
@@ -66,11 +57,3 @@ class Session:
 
     def wait(self, status, *request):
         api_servers.wait_until(f"{status} for {request}", lambda: self.send(*request).status == status)
-
-    def watch(self, path):
-        """Opens a watch now, and returns an iterator that reads its events on demand."""
-        connection = self.connect()
-        connection.request("GET", path + "&watch=1", headers={"Authorization": "Bearer admin"})
-        response = connection.getresponse()
-        assert response.status == 200, response.read()
-        return map(json.loads, response)

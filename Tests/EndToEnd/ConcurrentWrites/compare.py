@@ -13,10 +13,10 @@ import time
 
 SUITES = pathlib.Path(__file__).resolve().parents[1]
 sys.path += [str(SUITES), str(SUITES / "APIComparison"), str(SUITES.parents[1] / "Scripts/prepare")]
-import api_servers  # noqa: E402
 import clients  # noqa: E402
 import model  # noqa: E402
 from session import Session  # noqa: E402
+from testkit.cluster import LocalCluster  # noqa: E402
 from testkit.paths import DEFAULT_PROGRAM_HELP, default_program  # noqa: E402
 
 # Timing decides about a rarer kind of answer, so the other side may never give it.
@@ -54,7 +54,7 @@ def prepare(sessions):
 def run_side(side, martlet, seeds):
     """Returns how often each verb got each answer, and the number of failed seeds."""
     is_real = side == "kubernetes"
-    with api_servers.Servers(martlet) as servers, concurrent.futures.ThreadPoolExecutor(clients.MOST_CLIENTS) as pool:
+    with LocalCluster(martlet) as servers, concurrent.futures.ThreadPoolExecutor(clients.MOST_CLIENTS) as pool:
         ports = [(servers.real() if is_real else servers.ours()).port for _ in range(2)]
         sessions = [Session(ports[number % 2]) for number in range(clients.MOST_CLIENTS)]
         prepare(sessions)
