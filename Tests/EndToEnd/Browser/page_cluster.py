@@ -1,18 +1,13 @@
 """A `martlet up` cluster for the page's test, screenshot and measurement. It takes the usual ports, so it needs a
 network namespace of its own."""
 
-import http.client
-import json
-import os
 import pathlib
 import re
-import ssl
 import subprocess
-import tempfile
 
 from chromium import eventually
+from testkit.cluster import LocalCluster
 from testkit.paths import ROOT
-from testkit.processes import start_process
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 
@@ -30,35 +25,17 @@ def container(name, script, cpu="10m", memory="16Mi"):
     }
 
 
-class PageCluster:
+class PageCluster(LocalCluster):
     def __init__(self, martlet, *flags):
-        self.martlet, self.flags = str(martlet), [str(flag) for flag in flags]
+        super().__init__(martlet)
+        self.flags = list(flags)
         if "--no-node" not in flags:
             self.flags += ["--preload-image", str(ROOT / ".build/images/busybox"), "--node-name", "node"]
-        self.temporary = tempfile.TemporaryDirectory(prefix="martlet-page-")
-        self.folder = pathlib.Path(self.temporary.name)
-        self.data = self.folder / "data"
 
-    def __enter__(self):
-        output = self.folder / "up.txt"
-        environment = {name: value for name, value in os.environ.items() if name != "JOURNAL_STREAM"}
-        command = [self.martlet, "up", "--data-dir", self.data, *self.flags]
-        self.up = start_process(command, output, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL)
-        try:
-            eventually("the cluster is ready", lambda: "Logs are in" in output.read_text() or self.up.poll(), seconds=180)
-            assert self.up.poll() is None, output.read_text()
-            self.greeting_link = re.search(r"https://\S+#link=\S+", output.read_text())[0]
-        except BaseException:
-            self.__exit__()
-            raise
-        self.tls = ssl.create_default_context(cafile=self.data / "pki/ca.crt")
-        self.admin = (self.data / "pki/admin.token").read_text().strip()
-        return self
-
-    def __exit__(self, *_):
-        self.up.terminate()
-        self.up.wait(120)
-        self.temporary.cleanup()
+    def set_up(self):
+        self.start_up(*self.flags)
+        self.greeting_link = re.search(r"https://\S+#link=\S+", self.logs[self.up].read_text())[0]
+        self.admin, self.api.seconds = self.api.token, 90
 
     def link(self):
         command = [self.martlet, "ui", "--data-dir", self.data]
@@ -72,24 +49,12 @@ class PageCluster:
                     return int(child)
         raise AssertionError(f"no process with {words}")
 
-    def connect(self, port=6443):
-        return http.client.HTTPSConnection("127.0.0.1", port, context=self.tls, timeout=90)
-
     def send(self, method, path, body=None, headers=None, port=6443):
-        """The response, with its `body`. Without headers the request is the administrator's."""
-        headers = {"Authorization": f"Bearer {self.admin}"} if headers is None else headers
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        connection = self.connect(port)
-        connection.request(method, path, body and json.dumps(body), {"Content-Type": kind, **headers})
-        response = connection.getresponse()
-        response.body = response.read()
-        connection.close()
-        return response
+        """Without headers the request is the administrator's."""
+        return self.api.copy(port=port, token=self.admin if headers is None else None).send(method, path, body, headers)
 
     def call(self, method, path, body=None):
-        response = self.send(method, path, body)
-        assert response.status < 300, (method, path, response.body)
-        return json.loads(response.body)
+        return self.api.request(method, path, body).json()
 
     def namespace(self, name):
         self.call("POST", "/api/v1/namespaces", {"metadata": {"name": name}})

@@ -107,7 +107,7 @@ def a_link_has_its_makers_rights_and_ends_with_their_token(cluster):
     as_other = {"Authorization": f"Bearer {cluster.admin}", "Impersonate-User": "other"}
     assert cluster.send("POST", "/ui/links", None, as_other).status == 403
 
-    connection = cluster.connect()
+    connection = cluster.api.connect()
     connection.request("GET", f"{PODS}?watch=true", headers=own)
     watch = connection.getresponse()
     cluster.call("DELETE", "/api/v1/namespaces/shop/serviceaccounts/maker")
@@ -131,7 +131,7 @@ def a_terminal_ends_with_its_session(cluster):
         "Sec-WebSocket-Key": "A" * 22 + "==",
         "Sec-WebSocket-Protocol": f"v4.channel.k8s.io, martlet-key.{own['Martlet-Key']}",
     }
-    connection = cluster.connect()
+    connection = cluster.api.connect()
     connection.request("GET", f"{PODS}/idle/exec?command=sleep&command=999&stdout=true", headers=headers)
     assert connection.sock.recv(4096).startswith(b"HTTP/1.1 101")
     assert cluster.send("DELETE", "/ui/session", None, own).status == 200

@@ -282,9 +282,7 @@ def check_rights_and_status():
     assert "data" in secrets["ours"] and set(secrets["password"]) == {"metadata"}, secrets
     for name in "foreign", "unnamed", "password", "ours":
         cluster.apply("Secret", name, {"annotations": {"changed": "yes"}})
-    watch = http.client.HTTPSConnection("127.0.0.1", 6443, context=cluster.identities["node"], timeout=30)
-    watch.request("GET", f"{selected}&watch=true&resourceVersion={listed['metadata']['resourceVersion']}")
-    with watch.getresponse() as response:
+    with cluster.identities["node"].open(f"{selected}&watch=true&resourceVersion={listed['metadata']['resourceVersion']}") as response:
         events = [json.loads(response.readline())["object"] for _ in range(2)]
     assert [(each["metadata"]["name"], "data" in each) for each in events] == [("password", False), ("ours", True)]
     cluster.sign("stranger", "/CN=stranger")

@@ -5,17 +5,16 @@ It must run in a network namespace of its own: it takes the usual ports, and giv
 
 import base64
 import functools
-import http.client
 import json
 import pathlib
 import ssl
 import subprocess
 import sys
-import tempfile
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.client import CONNECTION_ERRORS, APIClient
+from testkit.cluster import LocalCluster
 from testkit.polling import wait_until
-from testkit.processes import start_process, stop_processes
 
 PATHS = {
     "Ingress": "/apis/networking.k8s.io/v1/namespaces/default/ingresses",
@@ -32,7 +31,7 @@ PATHS = {
 }
 # Endpoints can't be in 127.0.0.0/8. All of this /24 is local.
 POD = "192.0.2.10"
-eventually = functools.partial(wait_until, seconds=60, tolerate=(OSError, http.client.HTTPException), interval=0.02)
+eventually = functools.partial(wait_until, seconds=60, tolerate=CONNECTION_ERRORS, interval=0.02)
 
 
 def run(*command):
@@ -52,67 +51,24 @@ def api_connections(process):
     return sum(f"pid={process.pid}," in line for line in lines)
 
 
-class IngressCluster:
-    def __init__(self, martlet):
-        self.martlet, self.processes = martlet, []
-        self.temporary = tempfile.TemporaryDirectory(prefix="martlet-ingress-")
-        self.folder = pathlib.Path(self.temporary.name)
-
-    def __enter__(self):
-        try:
-            run("ip", "link", "set", "lo", "up")
-            run("ip", "address", "add", "192.0.2.1/24", "dev", "lo")
-            self.up = self.start(
-                "up", self.martlet, "up", "--no-node", "--store-ports", 2379, "--data-dir", self.folder
-            )
-            self.identities = {}
-            eventually("the cluster has an authority", (self.folder / "kubeconfig").exists)
-            self.sign("admin", "/O=system:masters/CN=admin")
-            self.sign("node", "/O=system:nodes/CN=system:node:a")
-            (self.folder / "node.kubeconfig").write_text(
-                json.dumps(
-                    {
-                        "current-context": "a",
-                        "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
-                        "clusters": [
-                            {
-                                "name": "a",
-                                "cluster": {
-                                    "server": "https://127.0.0.1:6443",
-                                    "certificate-authority": f"{self.folder}/pki/ca.crt",
-                                },
-                            }
-                        ],
-                        "users": [
-                            {
-                                "name": "a",
-                                "user": {
-                                    "client-certificate": f"{self.folder}/node.crt",
-                                    "client-key": f"{self.folder}/node.key",
-                                },
-                            }
-                        ],
-                    }
-                )
-            )
-            eventually("the controllers have made the class", lambda: self.get("IngressClass", "martlet"))
-        except BaseException as error:
-            self.__exit__(type(error))
-            raise
-        return self
-
-    def __exit__(self, failure, *_):
-        for process in reversed(self.processes):
-            stop_processes(process, seconds=20)
-            if failure:
-                print(f"--- {process.log.name}\n{process.log.read_text()[-3000:]}")
-        self.temporary.cleanup()
+class IngressCluster(LocalCluster):
+    def set_up(self):
+        run("ip", "link", "set", "lo", "up")
+        run("ip", "address", "add", "192.0.2.1/24", "dev", "lo")
+        self.data, self.identities = self.folder, {}
+        self.start_up("--no-node", "--store-ports", 2379)
+        self.sign("admin", "/O=system:masters/CN=admin")
+        self.sign("node", "/O=system:nodes/CN=system:node:a")
+        server = {"server": "https://127.0.0.1:6443", "certificate-authority": f"{self.folder}/pki/ca.crt"}
+        user = {"client-certificate": f"{self.folder}/node.crt", "client-key": f"{self.folder}/node.key"}
+        (self.folder / "node.kubeconfig").write_text(json.dumps({
+            "current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+            "clusters": [{"name": "a", "cluster": server}], "users": [{"name": "a", "user": user}]}))
+        eventually("the controllers have made the class", lambda: self.get("IngressClass", "martlet"))
 
     def start(self, name, *command):
-        log = self.folder / f"{name}-{len(self.processes)}.log"
-        process = start_process([str(word) for word in command], log, stdin=subprocess.DEVNULL)
-        process.log = log
-        self.processes.append(process)
+        process = super().start(name, *command)
+        process.log = self.logs[process]
         return process
 
     def start_ingress(self, *flags):
@@ -140,16 +96,14 @@ class IngressCluster:
             "-addext",
             "extendedKeyUsage=clientAuth",
         )
-        self.identities[name] = ssl.create_default_context(cafile=pki / "ca.crt")
-        self.identities[name].load_cert_chain(*files)
+        tls = ssl.create_default_context(cafile=pki / "ca.crt")
+        tls.load_cert_chain(*files)
+        self.identities[name] = APIClient(tls=tls, seconds=30)
 
     def call(self, method, path, body=None, user="admin"):
-        connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=self.identities[user], timeout=30)
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        connection.request(method, path, body and json.dumps(body), {"Content-Type": kind})
-        with connection.getresponse() as response:
-            self.warnings = response.headers.get_all("Warning", [])
-            return response.status, json.load(response)
+        response = self.identities[user].send(method, path, body)
+        self.warnings = response.headers.get_all("Warning", [])
+        return response.status, response.json()
 
     def get(self, kind, name=""):
         status, body = self.call("GET", f"{PATHS[kind]}/{name}".rstrip("/"))
