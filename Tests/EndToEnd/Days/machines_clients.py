@@ -7,9 +7,7 @@ production. Every other acknowledged write must be there, unless a restore has g
 
 import dataclasses
 import functools
-import http.client
 import itertools
-import json
 import re
 import socket
 import threading
@@ -32,29 +30,15 @@ class Client(API):
 
     def __init__(
         self, address: str, kubeconfig: Path, port: int = API.PORT,
-        new_socket: Callable[[], socket.socket] = socket.socket,
+        new_socket: Callable[[], socket.socket] | None = None,
     ) -> None:
         super().__init__(address, kubeconfig)
         self._port = port
         self._new_socket = new_socket
 
     def send(self, method: str, path: str, body: object = None, seconds: float = 3, kind: str = "json") -> str:
-        connection = http.client.HTTPConnection(self.address, self._port)
-        try:
-            connection.sock = self._new_socket()
-            connection.sock.settimeout(seconds)
-            connection.sock.connect((self.address, self._port))
-            connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=self.address)
-            connection.request(method, path, body and json.dumps(body), {"Content-Type": f"application/{kind}"})
-            response = connection.getresponse()
-            text = response.read().decode()
-        except (OSError, http.client.HTTPException) as error:
-            raise APIError(f"{method} {path} at {self.address}: {error!r}") from None
-        finally:
-            connection.close()
-        if response.status >= 300:
-            raise APIError(f"{method} {path} at {self.address}: {response.status} {text[:300]}")
-        return text
+        client = self.client.copy(port=self._port, seconds=seconds, new_socket=self._new_socket)
+        return client.request(method, path, body, {"Content-Type": f"application/{kind}"}).body.decode()
 
     def numbers(self) -> set[int]:
         return {int(number) for number in re.findall(r'"name": ?"write-(\d+)"', self.send("GET", OBJECTS, seconds=30))}

@@ -1,8 +1,6 @@
 """A copy of the cluster's objects, fed by one watch for each resource and divided by scenario."""
 
 import collections
-import http.client
-import json
 import threading
 import time
 
@@ -68,10 +66,7 @@ class Mirror:
     def _follow(self, resource, version):
         try:
             while True:
-                connection = http.client.HTTPSConnection(*self.client.place, context=self.client.context)
-                connection.request("GET", f"{path(resource)}?watch=true&timeoutSeconds=7200&resourceVersion={version}")
-                for line in connection.getresponse():
-                    change = json.loads(line)
+                for change in self.client.api.copy(seconds=7260).watch(f"{path(resource)}?timeoutSeconds=7200&resourceVersion={version}"):
                     assert change.get("type") in ("ADDED", "MODIFIED", "DELETED"), change
                     version = change["object"]["metadata"]["resourceVersion"]
                     self._deliver(resource, change["object"], change["type"])

@@ -1,15 +1,15 @@
 """A small client of the Kubernetes API, for an administrator outside the machines."""
 
 import base64
-import http.client
-import json
 import re
 import ssl
 import tempfile
 from pathlib import Path
 from typing import Any
 
-from harness import Failure, scratch
+from harness import scratch
+from testkit.client import APIClient
+from testkit.client import APIError as APIError
 
 Object = dict[str, Any]
 
@@ -38,10 +38,6 @@ KINDS = {
 }
 
 
-class APIError(Failure):
-    """The API server refused a request, or couldn't be reached."""
-
-
 def manifest(kind: str, name: str, namespace: str | None = None, **fields: Any) -> Object:
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
     return {"apiVersion": KINDS[kind][0].split("/", 1)[1], "kind": kind, "metadata": metadata, **fields}
@@ -67,6 +63,10 @@ class API:
             file.flush()
             self._tls.load_cert_chain(file.name)
 
+    @property
+    def client(self) -> APIClient:
+        return APIClient(self.PORT, self._tls, address=self.address, seconds=30)
+
     def get(self, kind: str, name: str, namespace: str | None = None) -> Object:
         return self._request("GET", f"{self._path(kind, namespace)}/{name}")
 
@@ -88,16 +88,5 @@ class API:
         return f"/{version}/namespaces/{namespace}/{plural}" if namespace else f"/{version}/{plural}"
 
     def _request(self, method: str, path: str, body: Object | None = None) -> Object:
-        connection = http.client.HTTPSConnection(self.address, self.PORT, timeout=30, context=self._tls)
-        try:
-            headers = {"Content-Type": "application/apply-patch+yaml"} if body else {}
-            connection.request(method, path, json.dumps(body) if body else None, headers)
-            response = connection.getresponse()
-            text = response.read().decode()
-        except (OSError, http.client.HTTPException) as error:
-            raise APIError(f"{method} {path} at {self.address}: {error!r}") from None
-        finally:
-            connection.close()
-        if response.status >= 300:
-            raise APIError(f"{method} {path} at {self.address}: {response.status} {text[:500]}")
-        return dict(json.loads(text))
+        headers = {"Content-Type": "application/apply-patch+yaml"} if body else {}
+        return dict(self.client.request(method, path, body, headers).json())

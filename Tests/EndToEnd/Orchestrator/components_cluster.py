@@ -1,7 +1,6 @@
 """A control plane from kubeadm's files, of which each part is Kubernetes' own or Martlet's."""
 
 import base64
-import http.client
 import json
 import os
 import re
@@ -10,6 +9,7 @@ import threading
 import time
 
 from ingress_cluster import eventually, run
+from testkit.client import APIClient
 from testkit.processes import start_process
 
 ADDRESS = "10.9.9.1"
@@ -36,28 +36,18 @@ class Client:
     """Somebody who calls an HTTPS port: with a file of certificate and key, with a token, or with nothing."""
 
     def __init__(self, certificate=None, token=None, host=ADDRESS, port=6443):
-        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self.context.check_hostname, self.context.verify_mode = False, ssl.CERT_NONE
-        if certificate:
-            self.context.load_cert_chain(certificate)
-        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self.place, self.connections = (host, port), threading.local()
+        self.api = APIClient(port, ssl._create_unverified_context(certfile=certificate), token, host, keep_alive=True)
+        self.threads = threading.local()
 
     def call(self, method, path, body=None):
         """Status and answer; 0 where nobody listens."""
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        if not hasattr(self.connections, "own"):
-            self.connections.own = http.client.HTTPSConnection(*self.place, context=self.context, timeout=60)
-        # Compact, as client-go sends it: kube-apiserver compares opaque parameters byte by byte.
-        sent = body and json.dumps(body, separators=(",", ":"))
+        if not hasattr(self.threads, "api"):
+            self.threads.api = self.api.copy()
         try:
-            self.connections.own.request(method, path, sent, {"Content-Type": kind, **self.headers})
-            response = self.connections.own.getresponse()
-            text = response.read().decode()
+            response = self.threads.api.send(method, path, body)
         except OSError:
-            self.connections.own.close()
             return 0, ""
-        return response.status, json.loads(text) if text.startswith("{") else text
+        return response.status, response.json() if response.body.startswith(b"{") else response.body.decode()
 
     def must(self, method, path, body=None):
         status, answer = self.call(method, path, body)
