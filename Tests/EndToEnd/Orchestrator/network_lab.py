@@ -26,6 +26,7 @@ import sys
 import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from testkit.client import APIClient
 from testkit.polling import wait_until
 from testkit.processes import start_process
 
@@ -227,19 +228,8 @@ def tell_pod(pod):
 
 
 def api(method, path, body=None, may_fail=False):
-    kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-    client.request(method, path, body and json.dumps(body), {"Authorization": "Bearer admin", "Content-Type": kind})
-    response = client.getresponse()
-    answer = response.read()
-    assert may_fail or response.status < 300, f"{method} {path}: {answer}"
-    return json.loads(answer) if response.status < 300 else None
-
-
-def is_api_ready():
-    try:
-        return api("GET", "/api/v1/namespaces/kube-system", may_fail=True)
-    except OSError:
-        client.close()
+    response = (client.send if may_fail else client.request)(method, path, body)
+    return response.json() if response.status < 300 else None
 
 
 SERVICES = "/api/v1/namespaces/shop/services"
@@ -703,9 +693,8 @@ try:
         "apiserver", "apiserver", "--data-dir", f"{FOLDER}/api", "--bind-address", API,
         "--token-auth-file", f"{FOLDER}/tokens", "--service-cluster-ip-range", ",".join(each("10.96.0.0/12")))
     until("the API server has an authority", lambda: os.path.exists(f"{FOLDER}/api/controller-manager.kubeconfig"))
-    client = http.client.HTTPSConnection(
-        API, 6443, timeout=60, context=ssl.create_default_context(cafile=f"{FOLDER}/api/pki/ca.crt"))
-    until("the API server answers", is_api_ready)
+    client = APIClient(6443, ssl.create_default_context(cafile=f"{FOLDER}/api/pki/ca.crt"), "admin", API, keep_alive=True)
+    until("the API server answers", lambda: api("GET", "/api/v1/namespaces/kube-system", may_fail=True), tolerate=(OSError,))
     start("controllers", "controllers", "--kubeconfig", f"{FOLDER}/api/controller-manager.kubeconfig",
           "--node-monitor-grace-period", "1h")
 
