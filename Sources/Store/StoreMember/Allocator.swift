@@ -14,6 +14,8 @@ public enum Allocator {
   static let leastKeptBytes: Int = 8 << 20
   /// A smaller state gets no large pages: their unused parts would be several times its size.
   private static let leastBytesForLargePages: Int = 8 << 20
+  /// A smaller state faults its pages in when it needs them, because those ahead of it would take up to 4 MiB.
+  private static let leastBytesToTouchAhead: Int = 32 << 20
   /// The part of the main arena that is to have large pages.
   private static let largePages: Mutex<(start: UInt, end: UInt)> = Mutex((0, 0))
 
@@ -82,8 +84,10 @@ public enum Allocator {
   /// A state that grows takes its memory in order, so nearly all of a large page gets used, and is faulted in at once: that
   /// and the system calls spared by `keepBuffers` are about a tenth of a put's CPU time.
   @Sendable static func preferLargePages() {
-    guard state_heap_used_bytes() >= leastBytesForLargePages else { return }
+    let stateBytes: Int = state_heap_used_bytes()
+    guard stateBytes >= leastBytesForLargePages else { return }
     state_heap_prefer_large_pages()
+    if stateBytes >= leastBytesToTouchAhead { NIOThreadPool.singleton.submit { _ in state_heap_touch_ahead() } }
     // The core calls this, and must not wait for a trim.
     _ = largePages.withLockIfAvailable { part in
       guard part.end != heapEnd else { return }

@@ -18,7 +18,11 @@
 // *holds* one free block at a time, which counts as used meanwhile, and empties it step by step from its end. An allocation
 // that finds no other block takes its bytes from the held one, on either side of the current step.
 //
-// What is left out. Regions are never unmapped, and blocks never move.
+// The kernel clears a large page at its first use, which takes milliseconds in a virtual machine whose host must supply the
+// memory too. All members grow by the same entries, so a quorum would stall together. Another thread therefore touches the
+// pages ahead of a growing state.
+//
+// What is left out. Regions that were used are never unmapped, and blocks never move.
 
 #include "CStateHeap.h"
 
@@ -45,8 +49,11 @@ enum {
   list_count = exact_lists + ((region_bits - exact_bits) << step_bits),
   // How many blocks of a list with mixed sizes are tried before a larger block is split.
   most_tries = 8,
-  // One large page. During a step of a release the kernel may keep other threads from mapping memory.
-  release_step_bytes = 2 << 20,
+  large_page_bytes = 2 << 20,
+  // How far beyond the last allocation a page is touched.
+  lead_bytes = large_page_bytes / 2,
+  // During a step of a release the kernel may keep other threads from mapping memory.
+  release_step_bytes = large_page_bytes,
 };
 
 // The low bits of a header; the others are the block's size.
@@ -74,6 +81,8 @@ static struct block *lists[list_count];
 // A bit for each list that has a block, and a bit for each of those words that isn't zero.
 static uint64_t filled[list_count / 64 + 1], filled_words;
 static struct region *newest;
+// The next region, whose first and last pages have been touched; null until the newest one is nearly full.
+static struct region *spare;
 // The total size of the allocated blocks in all regions, including their headers.
 static size_t used_bytes;
 static struct {
@@ -129,12 +138,19 @@ static inline void remove_free(struct block *block) {
   if (!filled[list / 64]) filled_words &= ~(1ull << list / 64);
 }
 
+static struct region *map_region(bool has_large_pages) {
+  struct region *region = mmap(NULL, region_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (region == MAP_FAILED) return NULL;
+  if (has_large_pages) madvise(region, region_bytes, MADV_HUGEPAGE);
+  return region;
+}
+
 // Returns the new region's only block, which is free.
 static struct block *add_region(void) {
-  struct region *region = mmap(NULL, region_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (region == MAP_FAILED) fail("out of memory");
   // A state of this size is worth large pages, also while one long entry makes it grow.
-  if (newest) madvise(region, region_bytes, MADV_HUGEPAGE);
+  struct region *region = spare ? spare : map_region(newest != NULL);
+  if (!region) fail("out of memory");
+  spare = NULL;
   region->older = newest;
   newest = region;
   struct block *block = at(region, sizeof *region);
@@ -251,6 +267,34 @@ void state_heap_restore_large_pages(void) {
   pthread_mutex_unlock(&advice_lock);
 }
 
+// Makes the kernel supply a page, and keeps what another thread may be writing there. A compiler may turn an atomic `or` of
+// zero into a read, which would only map the shared page of zeros.
+__attribute__((no_sanitize("address", "thread"))) static void touch(void *address) {
+  char expected = 0;
+  __atomic_compare_exchange_n((volatile char *)address, &expected, 0, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED);
+}
+
+void state_heap_touch_ahead(void) {
+  // Two threads must not both map a spare region.
+  static pthread_mutex_t touch_lock = PTHREAD_MUTEX_INITIALIZER;
+  if (pthread_mutex_trylock(&touch_lock) != 0) return;
+  pthread_mutex_lock(&lock);
+  struct block *end = newest && !release.held ? at(newest, region_bytes - header_bytes) : NULL;
+  size_t left = end && end->header & follows_free ? *size_before(end) : 0;
+  bool has_spare = spare != NULL;
+  pthread_mutex_unlock(&lock);
+  if (left > lead_bytes) touch((char *)end - left + lead_bytes);
+  struct region *next = end && left <= lead_bytes && !has_spare ? map_region(true) : NULL;
+  if (next) {
+    touch(next);
+    touch((char *)next + region_bytes - 1);
+    pthread_mutex_lock(&lock);
+    spare = next;
+    pthread_mutex_unlock(&lock);
+  }
+  pthread_mutex_unlock(&touch_lock);
+}
+
 // The first page boundary behind a block's header and links.
 static inline uintptr_t first_page(struct block *block, uintptr_t page) { return ((uintptr_t)(block + 1) + page - 1) & -page; }
 
@@ -294,6 +338,11 @@ static void release_blocks(size_t least_bytes, uintptr_t page) {
 void state_heap_release(void) {
   uintptr_t page = sysconf(_SC_PAGESIZE);
   pthread_mutex_lock(&advice_lock);
+  pthread_mutex_lock(&lock);
+  struct region *unused = spare;
+  spare = NULL;
+  pthread_mutex_unlock(&lock);
+  if (unused) munmap(unused, region_bytes);
   // Without this the kernel would soon merge the remaining small pages into large ones.
   advise(MADV_NOHUGEPAGE);
   release_blocks(page, page);

@@ -108,6 +108,7 @@ static void *keep_releasing(void *unused) {
     state_heap_release();
     state_heap_prefer_large_pages();
     state_heap_restore_large_pages();
+    state_heap_touch_ahead();
     usleep(5000);
   }
   return NULL;
@@ -151,6 +152,24 @@ static void heap_serves_during_release(size_t size) {
   assert(intruder_count >= 32 && state_heap_mapped_bytes() == region_bytes);
   while (intruder_count > 0) check_and_free(intruders[--intruder_count]);
   assert(state_heap_used_bytes() == 0);
+}
+
+// MARK: Touching ahead
+
+static bool is_resident(void *address) {
+  unsigned char status;
+  return mincore((void *)((uintptr_t)address & -(uintptr_t)getpagesize()), 1, &status) == 0 && status & 1;
+}
+
+// The blocks are never written, so only the heap makes pages resident.
+static void heap_touches_ahead(size_t size) {
+  char *block = state_heap_allocate(size);
+  while (state_heap_mapped_bytes() < 3 * region_bytes) {
+    state_heap_touch_ahead();
+    // Near a region's end, the next page belongs to another region.
+    if (state_heap_used_bytes() % region_bytes < region_bytes - (4 << 20)) assert(is_resident(block + size + (1 << 20)));
+    block = state_heap_allocate(size);
+  }
 }
 
 // MARK: Double frees
@@ -227,6 +246,7 @@ int main(void) {
   setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
   RUN(cache_among_threads, 0, NULL);
   RUN(heap_among_threads, 0, NULL);
+  RUN(heap_touches_ahead, 500000, NULL);
   RUN(heap_serves_during_release, 500000, NULL);
   for (size_t size = 1; size <= 10000; size *= 10) {
     RUN(heap_serves_during_release, size, NULL);

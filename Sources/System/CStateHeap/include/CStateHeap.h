@@ -24,6 +24,10 @@ void state_heap_prefer_large_pages(void);
 /// Asks for large pages in all regions, also those that a release has set to small pages.
 void state_heap_restore_large_pages(void);
 
+/// Faults in the large page that a growing state will use next, so that an allocation needn't wait for it. Blocks for that long.
+/// Call it about twice for each MiB of growth.
+void state_heap_touch_ahead(void);
+
 /// Gives the free pages back to the system. Other threads allocate and free meanwhile.
 void state_heap_release(void);
 
