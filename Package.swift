@@ -323,7 +323,7 @@ folder("Sources/Commands") {
     .uses("APIServer Backup ClusterPlan Diagnostics EtcdTransport KubeAPI KubeClient Linux Machines")
     .uses("OrchestratorCommands Primitives StoreCommands StoreMember Supervisor Doctor SnapshotStorage EtcdTools")
     .uses("ArgumentParser Logging DeclaredFlags RequestHandlers KubeSchema KubeYAML TextFiles Archive PastObjects")
-    .uses("NodeAgent")
+    .uses("NodeAgent HTTP1Client LocalVolumeRules")
   program("martlet-store", link: hasSharedRuntime ? [] : selfContained).uses("StoreCommands")
   program("martlet", link: selfContained).uses("ClusterCommands")
   program("martlet-sim", strict + unoptimized).uses("Primitives Simulator ArgumentParser")

@@ -33,7 +33,7 @@ struct TrashCommand: ParsableCommand {
     }
   }
 
-  struct Empty: ParsableCommand {
+  struct Empty: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
       commandName: "empty", abstract: "Erase the volumes in the trash. This can't be undone.")
 
@@ -48,7 +48,7 @@ struct TrashCommand: ParsableCommand {
     @Flag(name: [.short, .long], help: "Don't ask for confirmation.")
     var yes: Bool = false
 
-    func run() throws {
+    func run() async throws {
       func isNamed(_ item: Item, _ name: String) -> Bool {
         [item.entry.volume, item.trash.claim(of: item.entry)].contains(name)
       }
@@ -73,6 +73,10 @@ struct TrashCommand: ParsableCommand {
         } catch { throw StartFailure("cannot erase \(entry.volume)", cause: error) }
         print("Erased \(entry.volume).")
       }
+      if await InventoryWait.confirmsErasure(of: chosen.map(\.entry.volume), in: try directory(dataDir)) { return }
+      printError(
+        "Warning: the data is erased, but the cluster may not know that yet. Until this machine's node has reported "
+          + "it, 'martlet undelete' may still promise the data: check that 'martlet status' no longer counts it.")
     }
   }
 
@@ -83,11 +87,14 @@ struct TrashCommand: ParsableCommand {
       .map { $0 + "/volumes" }
   }
 
-  private static func items(_ dataDir: String?) throws -> [Item] {
+  private static func directory(_ dataDir: String?) throws -> String {
     // A node that runs without `martlet up` has no lock file.
-    let directory: String =
-      try dataDir.flatMap { Disk.exists($0 + "/volumes") ? DataDirectory.tidied($0) : nil }
+    try dataDir.flatMap { Disk.exists($0 + "/volumes") ? DataDirectory.tidied($0) : nil }
       ?? DataDirectory.find(dataDir)
+  }
+
+  private static func items(_ dataDir: String?) throws -> [Item] {
+    let directory: String = try directory(dataDir)
     do {
       return try volumeFolders(in: directory).map(VolumeTrash.init).flatMap { trash in
         try trash.entries().map { (trash, $0) }

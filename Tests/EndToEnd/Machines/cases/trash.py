@@ -131,6 +131,8 @@ class Trash(Case):
             self.assertEqual((refusal.status, self.claims()), (1, before))
         self.host.wait_for_verdict(HEALTHY)
         self.assertEqual(self.on_a_terminal("yes", "trash", "empty", f"{NAMESPACE}/unwanted").status, 0)
+        undeleted = self.host.martlet("undelete", "pvc", "unwanted", "-n", NAMESPACE, "--data-dir", self.host.data)
+        self.assertIn("IS GONE", undeleted.errors)
         self.assertEqual(self.claims(), before[:-1])
         self.assertEqual(self.on_a_terminal("yes", "down", "--purge").status, 0)
         self.assertEqual(self.host.machine.run(["ls", "-A", self.host.data]).output, "")
