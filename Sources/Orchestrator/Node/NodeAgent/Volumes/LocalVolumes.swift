@@ -22,6 +22,7 @@ public final class LocalVolumes: Sendable {
   private let removal: LocalVolumeRemoval
   let trash: TrashKeeper
   private let meter: VolumeMeter
+  private let chores: WorkQueue<Chore> = WorkQueue()
 
   static let hostKey = "kubernetes.io/hostname"
   static let provisionedKey: String = "pv.kubernetes.io/provisioned-by"
@@ -50,8 +51,8 @@ public final class LocalVolumes: Sendable {
       delete: { try await client.delete(.volumes, name: $0, uid: $1, resourceVersion: $2) })
     trash = TrashKeeper(
       VolumeTrash(in: directory), nodeName: nodeName, policy: policy, volumes: volumes, client: client, events: events,
-      log: log
-    ) { [removal] in removal.isWanted(VolumeView($0)) }
+      log: log, requestInventory: { [chores] in chores.add(.inventory) },
+      isWanted: { [removal] in removal.isWanted(VolumeView($0)) })
   }
 
   private enum Chore { case trash, inventory }
@@ -63,7 +64,7 @@ public final class LocalVolumes: Sendable {
       await client.waitUntilAllowed(toList: .volumes, without: without, log: log)
     else { return }
     let wanted = WorkQueue<ObjectKey>()
-    let (changed, chores) = (WorkQueue<ObjectKey>(), WorkQueue<Chore>())
+    let (changed, chores) = (WorkQueue<ObjectKey>(), self.chores)
     claims.addHandler { [nodeName] change in
       let claim = VolumeClaimView(change.object)
       if claim.selectedNode == nodeName, claim.volumeName.isEmpty { wanted.add(ObjectKey(claim.object)) }

@@ -24,6 +24,8 @@ actor TrashKeeper {
   private let log: Logger
   /// Whether a PersistentVolume needs its directory.
   private let isWanted: @Sendable (Value) -> Bool
+  /// Asks for a call of `takeInventory`, and doesn't wait for it.
+  private let requestInventory: @Sendable () -> Void
   private let volumes: Informer
   private let start: MonotonicTime = .now
 
@@ -37,8 +39,10 @@ actor TrashKeeper {
 
   init(
     _ trash: VolumeTrash, nodeName: String, policy: EvictionPolicy?, volumes: Informer, client: APIClient,
-    events: EventRecorder, log: Logger, isWanted: @escaping @Sendable (Value) -> Bool
+    events: EventRecorder, log: Logger, requestInventory: @escaping @Sendable () -> Void,
+    isWanted: @escaping @Sendable (Value) -> Bool
   ) {
+    self.requestInventory = requestInventory
     (self.trash, self.nodeName, self.policy, self.volumes) = (trash, nodeName, policy, volumes)
     (self.client, self.events, self.log, self.isWanted) = (client, events, log, isWanted)
   }
@@ -131,6 +135,8 @@ actor TrashKeeper {
 
   /// Returns once the files of all discarded volumes are gone.
   func eraseDiscarded() async throws {
+    // Erasing a large volume takes minutes, in which `martlet undelete` must not promise its data.
+    requestInventory()
     let task: Task<Void, any Error> = Task { [trash, erasure] in
       _ = await erasure?.result
       try await Disk.onThread { try trash.eraseDiscarded() }
