@@ -44,8 +44,22 @@ struct DownCommand: AsyncParsableCommand {
     let left = try OwnFiles(in: directory).purge(keepsFolder: isLinked)
     let rest: String = left.isEmpty ? "" : ", except for \(left.joined(separator: ", "))"
     say(left.isEmpty && !isLinked ? "removed \(directory)" : "emptied \(directory)\(rest)")
+    if !left.isEmpty { say(Self.explanation(ofFilesLeftIn: directory)) }
     for folder in elsewhere { say("the volumes in \(folder) are kept; remove that folder to erase them") }
-    if hasPeers { say("this machine is still a store member: run 'martlet remove NAME' on another machine") }
+    if hasPeers {
+      say(
+        "this machine may still be a store member: unless it was removed, run 'martlet remove NAME' on another machine")
+    }
+  }
+
+  /// Says why a purge has kept files, and whether volumes are among them, which a user expects to be erased.
+  static func explanation(ofFilesLeftIn directory: String) -> String {
+    let folders: [String] = ((try? TrashCommand.volumeFolders(in: directory)) ?? []).filter { folder in
+      Disk.kind(folder) != .link && Disk.names(in: folder).contains { $0.hasPrefix("pvc-") || $0 == ".trash" }
+    }
+    guard !folders.isEmpty else { return "kept files that are older than the cluster, or that Martlet didn't create" }
+    return
+      "kept files that are older than the cluster; they include volumes' data in \(folders.joined(separator: " and "))"
   }
 
   /// A purge ends a rehearsal on a spare machine, so an operator may well try it on one of the original's.

@@ -1,0 +1,30 @@
+import ArgumentParser
+import Foundation
+import TestKit
+import Testing
+
+@testable import ClusterCommands
+
+@Suite struct AdviceTests {
+  private let folder: TestFolder = TestFolder()
+
+  @Test func `the version of Kubernetes overrules the store's way back`() {
+    let store: String = "you can go back to release 0.2.4 at any time"
+    let limit: String = "releases before 0.4 can't serve Kubernetes 1.37"
+    #expect(VersionCommand.wayBack(in: store) == store)
+    #expect(
+      VersionCommand.wayBack(in: "\(store); but \(limit)")
+        == "you can't go back to an earlier release, because \(limit)")
+    #expect(Martlet.configuration.version.contains("0.4."), "a later release can go back to 0.4, so reword the verdict")
+  }
+
+  @Test func `a purge names the volumes that it has kept`() throws {
+    let volumes: String = folder.path + "/node/volumes"
+    try FileManager.default.createDirectory(atPath: volumes, withIntermediateDirectories: true)
+    #expect(!DownCommand.explanation(ofFilesLeftIn: folder.path).contains("volumes' data"))
+    try FileManager.default.createDirectory(atPath: volumes + "/pvc-1", withIntermediateDirectories: true)
+    #expect(
+      DownCommand.explanation(ofFilesLeftIn: folder.path)
+        == "kept files that are older than the cluster; they include volumes' data in \(volumes)")
+  }
+}
