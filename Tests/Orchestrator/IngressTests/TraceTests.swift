@@ -292,6 +292,18 @@ import X509
     }
   }
 
+  @Test(arguments: [false, true])
+  func `source ranges don't cover a node port`(hasNodePort: Bool) async throws {
+    var shop = try Shop()
+    shop[.services]["spec"]["type"] = "LoadBalancer"
+    shop[.services]["spec"]["loadBalancerSourceRanges"] = ["192.0.2.0/24"]
+    shop[.services]["status"]["loadBalancer"]["ingress"] = [["ip": "192.0.2.1"]]
+    if hasNodePort { shop[.services]["spec"]["ports"][0]["nodePort"] = 30_873 }
+    let texts: [String] = try await shop.trace(.service).routes.flatMap(\.hops).map(\.text)
+    let ending: String = hasNodePort ? ", but a node port admits everyone." : "."
+    #expect(texts.contains { $0.hasPrefix("The load balancer admits only 192.0.2.0/24" + ending) })
+  }
+
   @Test func limitsAreReported() async throws {
     try await expect("No fault found up to Network policy", "more than 1000") {
       $0.objects[.networkpolicies] = Array(repeating: [:], count: 1_001)

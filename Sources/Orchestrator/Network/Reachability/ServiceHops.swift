@@ -75,7 +75,10 @@ struct ServiceHops {
       return Hop(.broken, "The load balancer has no address: see the Service's events. \(text)")
     }
     let ranges = spec["loadBalancerSourceRanges"].strings
-    if !ranges.isEmpty { return Hop(.warning, "The load balancer admits only \(listed(ranges)). \(text)") }
+    if !ranges.isEmpty {
+      let bypass: String = nodePorts.isEmpty ? "" : ", but a node port admits everyone"
+      return Hop(.warning, "The load balancer admits only \(listed(ranges))\(bypass). \(text)")
+    }
     return Hop(.ok, nodePorts.isEmpty && outside.isEmpty ? text + " It has no address for outside clients." : text)
   }
 
