@@ -8,4 +8,11 @@ import Testing
     let settings = ServiceSettings(commandLine: ["up"], workingDirectory: "/", environment: shell)
     #expect(settings.environment == ["AWS_PROFILE": "backup"])
   }
+
+  @Test func `another init system gets the service's data directory`() {
+    #expect(
+      ServiceSettings.flagsReplacingService(in: ["up", "--service"]) == "--keep-pods --data-dir /var/lib/martlet")
+    #expect(ServiceSettings.flagsReplacingService(in: ["up", "--data-dir", "/srv", "--service"]) == "--keep-pods")
+    #expect(ServiceSettings.flagsReplacingService(in: ["up", "--data-dir=/srv", "--service"]) == "--keep-pods")
+  }
 }

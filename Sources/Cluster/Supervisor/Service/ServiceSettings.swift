@@ -32,6 +32,12 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
     if givenDataDirectory == nil { arguments += ["--data-dir", DataDirectory.system] }
   }
 
+  /// The flags that another init system needs in place of `--service`, which also implies the data directory.
+  static func flagsReplacingService(in commandLine: [String]) -> String {
+    let hasDirectory: Bool = commandLine.contains { $0 == "--data-dir" || $0.hasPrefix("--data-dir=") }
+    return hasDirectory ? "--keep-pods" : "--keep-pods --data-dir \(DataDirectory.system)"
+  }
+
   /// Replaces the join's secret flags with the secrets' values: the service may have no access to the user's files and
   /// environment.
   mutating func setJoinCredentials(of join: JoinRequest?) {

@@ -36,7 +36,7 @@ public enum SystemService {
     guard hasSystemd else {
       throw StartFailure(
         "--service needs systemd, which is not running on this machine; let your init system run the same command "
-          + "with --keep-pods instead of --service")
+          + "with \(ServiceSettings.flagsReplacingService(in: arguments)) instead of --service")
     }
     guard geteuid() == 0 else { throw StartFailure("--service installs a system service and needs root") }
     if let join, try !MachineState(directory: directory).hasJoined(directory: directory) { try join.checkSecrets() }
