@@ -21,6 +21,9 @@ struct RejoinCommand: AsyncParsableCommand {
         martlet rejoin --server https://10.0.0.1:6443
       """)
 
+  static let newMachineAdvice: String =
+    "A new machine needs a join command instead: get one from 'martlet token create --print-join-command'"
+
   @Option(
     help: ArgumentHelp(
       "API server of another control-plane machine (default: the machine on which the cluster was restored, if "
@@ -40,7 +43,10 @@ struct RejoinCommand: AsyncParsableCommand {
       throw UsageFailure("--server must be a URL such as https://10.0.0.1:6443, not '\(server)'")
     }
     try DataDirectory.checkIsUnambiguous(dataDir)
-    let directory: String = try DataDirectory.find(dataDir)
+    let directory: String
+    do { directory = try DataDirectory.find(dataDir) } catch {
+      throw StartFailure("\(error). \(Self.newMachineAdvice)").caused(by: error)
+    }
     let rejoin: MachineRejoin = MachineRejoin(directory: directory)
     let plan: RejoinPlan = try await rejoin.plan(server: given)
     switch plan {

@@ -271,7 +271,9 @@ extension ClusterSnapshotCommand {
           \(LogLines.escaped(command))
 
         """)
-      guard isRehearsal else { return print("Then run 'martlet rejoin' on each other machine.") }
+      guard isRehearsal else {
+        return print("Then run 'martlet rejoin' on each other machine. \(RejoinCommand.newMachineAdvice).")
+      }
       print(
         "Warning: without --no-node, the rehearsal runs your pods and CronJobs with their real Secrets. They can then "
           + "reach your production databases, mail servers and NFS exports.")
