@@ -192,10 +192,6 @@ extension SnapshotTool {
         try place.settle()
         printError("restored snapshot \(name)")
         print("restored \(place.directory) at revision \(revision)")
-      } catch let error as PersistenceError where error.code == .foreign {
-        // The error's description begins with its code, which means nothing to a user.
-        throw StartFailure("cannot restore \(name): \(error.message) [\(error.path ?? place.directory)]").caused(
-          by: error)
       } catch {
         throw StartFailure("cannot restore \(name)", cause: error)
       }

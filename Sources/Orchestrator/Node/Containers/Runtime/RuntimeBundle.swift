@@ -295,7 +295,12 @@ struct RuntimeBundle {
     }
     let parts = Self.parts(of: configuration, in: containerDirectory)
     for volume in configuration.mounts {
-      let source = parts[volume.target]?.place ?? volume.source
+      var source = parts[volume.target]?.place ?? volume.source
+      // In a sandbox that shares the node's root, a shared copy covers `/`, and only `/..` leads into that copy.
+      // crun 0.17 can't mount the two on top of each other.
+      if source.pathSegments.isEmpty, configuration.mounts.contains(where: { $0.propagation == .both }) {
+        source = "/.."
+      }
       let access: [String] = !volume.isReadOnly ? ["rw"] : volume.isReadOnlyBelow ? ["ro", "rro"] : ["ro"]
       let options = access + volume.options
       binds.append(
