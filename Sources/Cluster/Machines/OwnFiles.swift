@@ -61,9 +61,7 @@ public struct OwnFiles {
 
   /// Removes the files that make the machine a member of its cluster. Volumes, images, logs and snapshots stay.
   func forgetCluster() throws {
-    if let folder = try MachineState(directory: directory).firstNode?.folder, !folder.isEmpty {
-      try remove(Self.clusterNames.map { "\(folder)/\($0)" })
-    }
+    try removeClusterFiles(ofNodeIn: MachineState(directory: directory).firstNode?.folder)
     let names = try clusterFiles()
     // Move the user's own files of these names aside: Martlet has written to them, and the next cluster needs the
     // names.
@@ -115,7 +113,10 @@ public struct OwnFiles {
     if let mount = try MountTable.list(below: directory).first {
       throw StartFailure("\(mount) is still mounted, so nothing was removed: unmount it, and try again")
     }
-    let isNode = (try? MachineState(directory: directory))?.firstNode?.folder == ""
+    let nodeFolder: String? = (try? MachineState(directory: directory))?.firstNode?.folder
+    let isNode = nodeFolder == ""
+    // The node's folder stays if volumes were restored into it before the first start, but its keys must not.
+    try removeClusterFiles(ofNodeIn: nodeFolder)
     let others = try Disk.list(directory).filter { name in
       Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
         || ["node-", "apiserver-", Self.restorePrefix, Self.asidePrefix, Self.rehearsalPrefix].contains {
@@ -139,6 +140,10 @@ public struct OwnFiles {
   private func clusterFiles() throws -> [String] {
     try (Self.nodeKubeconfigs(in: directory) + Self.clusterNames.sorted())
       .filter { Disk.mayExist("\(directory)/\($0)") }
+  }
+
+  private func removeClusterFiles(ofNodeIn folder: String?) throws {
+    if let folder, !folder.isEmpty { try remove(Self.clusterNames.map { "\(folder)/\($0)" }) }
   }
 
   private func remove(_ names: [String]) throws {
