@@ -62,7 +62,8 @@ public struct PersistenceError: CausedError, Sendable, CustomStringConvertible {
   }
 
   public var description: String {
-    var text = "\(code): \(message)"
+    // The other codes name the kind of fault, but this one would mean nothing to a user.
+    var text = code == .foreign ? message : "\(code): \(message)"
     if let path { text += " [\(path)" }
     if let offset { text += path == nil ? " [at byte \(offset)" : " at byte \(offset)" }
     if path != nil || offset != nil { text += "]" }
