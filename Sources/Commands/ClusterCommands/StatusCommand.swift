@@ -44,9 +44,6 @@ struct StatusCommand: AsyncParsableCommand {
       status = ["verdict": "unknown", "headlines": Value(headlines)]
     }
     addHistory(await claim, to: &status)
-    if let summary: String = status["upgrade"]["summary"].string {
-      status["upgrade"]["summary"] = Value(VersionCommand.wayBack(in: summary))
-    }
     if output == .json {
       print(String(decoding: status.json, as: UTF8.self))
     } else {

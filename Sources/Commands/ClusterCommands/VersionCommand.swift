@@ -19,19 +19,9 @@ struct VersionCommand: ParsableCommand {
   /// Prints to which releases the cluster can go back. Both the store's feature level and the version of Kubernetes
   /// limit that.
   private static func printWayBack(_ upgrade: UpgradeStatus?, served: KubernetesVersion?) {
-    if let verdict: String = served?.releaseLimit.map(noWayBack) ?? upgrade?.summary {
+    if let verdict: String = served?.releaseLimit ?? upgrade?.summary {
       printNow("Upgrade: \(verdict).")
     }
-  }
-
-  /// The verdict for a cluster whose version of Kubernetes no earlier release serves, whatever the store would allow.
-  private static func noWayBack(because limit: String) -> String {
-    "you can't go back to an earlier release, because \(limit)"
-  }
-
-  /// The verdict in an API server's summary, which is the store's summary followed by any limit of the version.
-  static func wayBack(in summary: String) -> String {
-    KubernetesVersion.allCases.compactMap(\.releaseLimit).first { summary.hasSuffix($0) }.map(noWayBack) ?? summary
   }
 
   struct Show: AsyncParsableCommand {

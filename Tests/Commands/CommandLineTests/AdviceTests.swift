@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import KubeAPI
 import TestKit
 import Testing
 
@@ -9,12 +10,8 @@ import Testing
   private let folder: TestFolder = TestFolder()
 
   @Test func `the version of Kubernetes overrules the store's way back`() {
-    let store: String = "you can go back to release 0.2.4 at any time"
-    let limit: String = "releases before 0.4 can't serve Kubernetes 1.37"
-    #expect(VersionCommand.wayBack(in: store) == store)
-    #expect(
-      VersionCommand.wayBack(in: "\(store); but \(limit)")
-        == "you can't go back to an earlier release, because \(limit)")
+    #expect(KubernetesVersion.v136.releaseLimit == nil)
+    #expect(KubernetesVersion.v137.releaseLimit?.hasPrefix("you can't go back to an earlier release") == true)
     #expect(Martlet.configuration.version.contains("0.4."), "a later release can go back to 0.4, so reword the verdict")
   }
 

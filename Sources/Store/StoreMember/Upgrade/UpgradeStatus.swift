@@ -49,9 +49,6 @@ public struct UpgradeStatus: Codable, Equatable, Sendable {
   /// Whether an upgrade is under way, or was made within the hold's time.
   public func isRecent(at now: Int64) -> Bool { knowsMore || now < until ?? 0 }
 
-  /// Whether the feature level is the highest that this member's release knows, so that no hold is running.
-  public var isSettled: Bool { pendingLevel == nil && !knowsMore }
-
   public var summary: String {
     let release: String = Self.earlierReleases[level].map { "release \($0)" } ?? "the previous release"
     if pendingLevel != nil, let until {

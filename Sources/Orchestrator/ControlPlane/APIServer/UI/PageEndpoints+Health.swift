@@ -46,8 +46,8 @@ extension PageEndpoints {
       if store.hasEndpoints { verdict.add(store: await store.members()["members"].elements) }
       addBackups(to: &verdict)
       var state: Value = upgrade()
-      if let summary: String = state["summary"].string, let limit: String = reader.scheme().version.releaseLimit {
-        state["summary"] = Value("\(summary); but \(limit)")
+      if state.has("summary"), let limit: String = reader.scheme().version.releaseLimit {
+        state["summary"] = Value(limit)
       }
       verdict.note("upgrade", state)
     } else {
