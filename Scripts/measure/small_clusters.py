@@ -1,11 +1,9 @@
 """Clusters of one test machine whose data is on a device of its own: Martlet, and Kubernetes 1.34 with etcd and containerd."""
 
 import contextlib
-import http.client
 import json
 import os
 import re
-import ssl
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -18,6 +16,7 @@ import nodes
 from api import is_ready
 from cluster import CLUSTER_READY, Build
 from real_kubernetes import Kubernetes
+from testkit.client import APIClient, APIError
 from testkit.paths import PEERS
 from testkit.processes import kill_process
 
@@ -74,27 +73,17 @@ class SmallCluster:
         self.machine.lose_power()
         self.device.close()
 
-    def request(self, method: str, path: str, body: Any = None) -> http.client.HTTPResponse:
-        """Raises OSError for a refusal, too."""
-        connection = http.client.HTTPConnection("127.0.0.1", API_PORT)
-        headers = {"Authorization": f"Bearer {(self.data / 'pki/admin.token').read_text().strip()}", "Content-Type": "application/json"}
-        context = ssl.create_default_context(cafile=self.data / "pki/ca.crt")
-        connection.sock = context.wrap_socket(self.machine.new_socket(), server_hostname="127.0.0.1")
-        connection.sock.settimeout(300)
-        connection.sock.connect(("127.0.0.1", API_PORT))
-        connection.request(method, path, body and json.dumps(body), headers)
-        response = connection.getresponse()
-        if response.status >= 300:
-            raise OSError(f"{method} {path}: {response.status} {response.read()!r}")
-        return response
+    @property
+    def api(self) -> APIClient:
+        return APIClient.from_pki(self.data / "pki", port=API_PORT, seconds=300, new_socket=self.machine.new_socket)
 
     def wait_until_ready(self) -> None:
         def is_open() -> bool:
-            self.request("GET", f"{NAMESPACE}/serviceaccounts/default").read()
-            node = json.load(self.request("GET", f"/api/v1/nodes/{self.machine.name}"))
+            self.api.request("GET", f"{NAMESPACE}/serviceaccounts/default")
+            node = self.api.request("GET", f"/api/v1/nodes/{self.machine.name}").json()
             return is_ready(node) and not node["spec"].get("taints")
 
-        harness.wait_until(f"{self.machine} takes pods", is_open, 240, (OSError,), interval=0.5)
+        harness.wait_until(f"{self.machine} takes pods", is_open, 240, (OSError, APIError), interval=0.5)
 
     def pids(self) -> list[int]:
         """All processes of the machine, but for its init and the pods' own."""
@@ -142,7 +131,7 @@ class KubernetesCluster(SmallCluster):
             self.machine.run(["sh", "-ec", f"tar -cC {layout} . | ctr -n k8s.io images import -"])
         self.machine.start([PEERS / "etcd", "--data-dir", self.data / "etcd"], "etcd")
         self.machine.start(real.api_server("http://127.0.0.1:2379"), "apiserver")
-        harness.wait_until("kube-apiserver is ready", lambda: self.request("GET", "/readyz").read(), 240, (OSError,), interval=0.5)
+        harness.wait_until("kube-apiserver is ready", lambda: self.api.request("GET", "/readyz"), 240, (OSError, APIError), interval=0.5)
         self.machine.start(real.scheduler(), "scheduler")
         self.machine.start(real.controller_manager(), "controllers")
         self.machine.start([real.programs / "kubelet", "--config", self.data / "kubelet.json", "--kubeconfig", self.data / "kubeconfig",

@@ -118,6 +118,8 @@ class _Connection(http.client.HTTPConnection):
             self.sock = self._new_socket()
             self.sock.settimeout(self.timeout)
             self.sock.connect((self.host, self.port))
+            # Without this, a request's body would wait 40 ms for the acknowledgement of its headers.
+            self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         else:
             super().connect()
         if self._tls:
