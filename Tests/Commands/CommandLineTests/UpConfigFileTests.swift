@@ -233,7 +233,7 @@ import Testing
   }
 
   /// The lines with which `martlet up` refuses extra flags.
-  private func refusals(_ flags: String..., in directory: String) -> [String] {
+  func refusals(_ flags: String..., in directory: String) -> [String] {
     let given: [String] = ["up", "--no-node", "--advertise-address=127.0.0.1", "--data-dir", directory]
     do { _ = try options(of: given + flags.map { "--extra-config=" + $0 }) } catch {
       return (error as? UsageFailures)?.lines ?? ["\(error)"]
@@ -268,22 +268,6 @@ import Testing
     #expect(refusals("scheduler.secure-port=6443", "scheduler.bind-address=127.0.0.2", in: data) == [])
     #expect(refusals("scheduler.secure-port=0", "controllers.secure-port=0", in: data) == [])
     #expect(refusals("scheduler.metrics-bind-address=127.0.0.1:6443", in: data) == [])
-  }
-
-  @Test(.needs("openssl")) func theStoresCertificatesAreReadIfItUsesThem() throws {
-    let files: TestCertificates = try TestCertificates()
-    for name in ["a", "b"] { try files.issueAuthority(name) }
-    func lines(_ prefix: String, _ certificate: String, _ key: String) -> String {
-      refusals(
-        "store.\(prefix)cert-file=\(files.path(certificate))", "store.\(prefix)key-file=\(files.path(key))",
-        in: "/no/data"
-      ).joined()
-    }
-    #expect(lines("peer-", "a.crt", "a.key") == "")
-    #expect(lines("peer-", "a.crt", "b.key").contains("does not match"))
-    #expect(lines("peer-", "a.key", "a.key").contains("holds no certificate"))
-    #expect(lines("", "a.crt", "b.key") == "")
-    withExtendedLifetime(files) {}
   }
 
   @Test func aKubeletConfigurationBecomesFlags() throws {
