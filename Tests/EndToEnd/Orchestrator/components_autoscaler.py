@@ -127,8 +127,7 @@ def check_autoscalers(cluster):
             until(name, lambda: (found := outcome(admin, name))[:2] == (size, values) and found[2].endswith(ending))
         except AssertionError:
             raise AssertionError((name, outcome(admin, name))) from None
-    reader = cluster.user("super-admin")
-    reader.headers["Accept"] = "application/json;as=Table;v=v1;g=meta.k8s.io"
-    shown = {row["cells"][0]: row["cells"][2] for row in reader.must("GET", AUTOSCALERS)["rows"]}
+    table = cluster.user("super-admin").api.request("GET", AUTOSCALERS, headers={"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"})
+    shown = {row["cells"][0]: row["cells"][2] for row in table.json()["rows"]}
     wanted = {"pods": "17500m/10", "object": "25/10", "up": "<unknown>/10, 12500m/10 (avg)"}
     assert wanted.items() <= shown.items(), shown
