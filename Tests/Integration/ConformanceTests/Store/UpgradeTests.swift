@@ -173,8 +173,10 @@ extension StoreConformance {
         _ = try waitUntil(seconds: 20, every: 0.2) {
           let copy = TestFolder()
           // A member's files are its own while it runs; a copy of the log may end in a torn batch, no more.
-          try FileManager.default.copyItem(
+          let copied: Void? = try? FileManager.default.copyItem(
             atPath: cluster.dataDirectory(of: index), toPath: "\(copy.path)/data")
+          // The copy fails if the member renames a temporary file meanwhile.
+          guard copied != nil else { return false }
           log = try Peers.martlet!.run(
             ["util", "dump-log", "--data-dir", "\(copy.path)/data", "--type", "set-level,tell-release"]).output
           return log.contains("set-level")
