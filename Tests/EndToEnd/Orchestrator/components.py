@@ -249,9 +249,11 @@ def check_metrics_port(admin):
 
 def check_quota_release(admin):
     """kube-apiserver only adds to a quota's usage, so the controller must follow deletions."""
+    brief = {"metadata": {"name": "brief"}, "spec": {"replicas": 0, "template": {
+        "metadata": {"labels": {"app": "brief"}}, "spec": {"containers": [{"name": "c", "image": "none"}]}}}}
     for _ in range(3):
-        admin.make(f"{CORE}/replicationcontrollers", "brief", spec={"replicas": 0, "template": {
-            "metadata": {"labels": {"app": "brief"}}, "spec": {"containers": [{"name": "c", "image": "none"}]}}})
+        # kube-apiserver admits by its cache of the quota, which may not have the last release yet.
+        until("room in the quota", lambda: admin.call("POST", f"{CORE}/replicationcontrollers", brief)[0] == 201)
         admin.must("DELETE", f"{CORE}/replicationcontrollers/brief?propagationPolicy=Background")
         until("the quota's release", lambda: "0" in admin.must("GET", f"{CORE}/resourcequotas/few")["status"]["used"].values())
 
