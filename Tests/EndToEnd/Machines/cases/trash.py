@@ -74,7 +74,7 @@ class Trash(Case):
         self.host.martlet("down", *data)
         said = self.host.martlet("snapshot", "restore", "earlier.tar", "--store-ports=2379", *data).output
         self.host.up(*self.cluster.preloads())
-        words = re.search(r"'martlet (undelete pvc NAME .*?)' puts it back", said)[1].replace("NAMESPACE", NAMESPACE).replace("NAME", "again")
+        words = re.search(r"'martlet (undelete pvc .*?)' prints the manifests", said)[1].replace("NAMESPACE", NAMESPACE).replace("NAME", "again")
         (self.host.machine.disk / "back.yaml").write_text(self.host.martlet(*words.split(), *data).output)
         self.host.kubectl("apply", "-f", "back.yaml")
         self.run_pod("again")
