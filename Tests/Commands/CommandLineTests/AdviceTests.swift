@@ -11,7 +11,9 @@ import Testing
 
   @Test func `the version of Kubernetes overrules the store's way back`() {
     #expect(KubernetesVersion.v136.releaseLimit == nil)
-    #expect(KubernetesVersion.v137.releaseLimit?.hasPrefix("you can't go back to an earlier release") == true)
+    #expect(
+      KubernetesVersion.v137.releaseLimit
+        == "you can't go back to an earlier release, because releases before 0.4 can't serve Kubernetes 1.37")
     #expect(Martlet.configuration.version.contains("0.4."), "a later release can go back to 0.4, so reword the verdict")
   }
 
