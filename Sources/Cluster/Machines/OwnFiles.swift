@@ -11,6 +11,7 @@ import SnapshotStorage
 /// A file belongs to Martlet if its name is one that Martlet uses and it didn't exist before the first start.
 public struct OwnFiles {
   /// A JSON list of the names that the directory had before the first start. Absent where it was empty.
+  /// For a node's folder that existed already, the list also has the paths of the files in it that have `clusterNames`.
   private static let noteName = ".martlet-foreign"
   private static let clusterNames: Set<String> = [
     "api-servers", "controller-manager.kubeconfig", "kubeconfig", "node.kubeconfig", "pki", "pod-cidr",
@@ -51,8 +52,9 @@ public struct OwnFiles {
     // `martlet node` may have run here by itself.
     let own =
       names.contains("node.kubeconfig") ? nodeNames.union(["images", "node.kubeconfig", "pki", "pod-cidr"]) : []
-    let foreign = names.filter { !own.contains($0) && !$0.hasPrefix(".martlet-") }
+    var foreign: [String] = names.filter { !own.contains($0) && !$0.hasPrefix(".martlet-") }
     if foreign.isEmpty { return }
+    foreign += foreign.filter { $0.hasPrefix("node") }.flatMap { clusterFiles(ofNodeIn: $0, below: directory) }
     do {
       let text = String(decoding: try JSONEncoder().encode(foreign), as: UTF8.self)
       try SecretFiles(directory: directory).write(noteName, text + "\n")
@@ -61,8 +63,7 @@ public struct OwnFiles {
 
   /// Removes the files that make the machine a member of its cluster. Volumes, images, logs and snapshots stay.
   func forgetCluster() throws {
-    try removeClusterFiles(ofNodeIn: MachineState(directory: directory).firstNode?.folder)
-    let names = try clusterFiles()
+    let names = try clusterFiles(nodeFolder: MachineState(directory: directory).firstNode?.folder)
     // Move the user's own files of these names aside: Martlet has written to them, and the next cluster needs the
     // names.
     for name in names where foreign.contains(name) {
@@ -81,8 +82,7 @@ public struct OwnFiles {
   ///
   /// - Parameter names: nil for all that make the machine a member of its cluster.
   func moveAside(_ names: [String]?, formerState: MachineState) throws {
-    let node: String = formerState.firstNode?.folder ?? ""
-    let all: [String] = try names ?? clusterFiles() + (node.isEmpty ? [] : Self.clusterNames.map { "\(node)/\($0)" })
+    let all: [String] = try names ?? clusterFiles(nodeFolder: formerState.firstNode?.folder)
     let present: [String] = try all.filter { try Disk.isPresent("\(directory)/\($0)") }
     guard !present.isEmpty else { return }
     var time: Int64 = HistoryRecord.now
@@ -115,8 +115,6 @@ public struct OwnFiles {
     }
     let nodeFolder: String? = (try? MachineState(directory: directory))?.firstNode?.folder
     let isNode = nodeFolder == ""
-    // The node's folder stays if volumes were restored into it before the first start, but its keys must not.
-    try removeClusterFiles(ofNodeIn: nodeFolder)
     let others = try Disk.list(directory).filter { name in
       Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
         || ["node-", "apiserver-", Self.restorePrefix, Self.asidePrefix, Self.rehearsalPrefix].contains {
@@ -125,7 +123,9 @@ public struct OwnFiles {
     }
     // These come last, so that a purge that fails can be repeated.
     let last = [MachineState.fileName, DataDirectory.lockFile, Self.noteName]
-    try remove((clusterFiles() + others).filter { !foreign.contains($0) && !last.contains($0) } + last)
+    // The node's folder stays if volumes were restored into it before the first start, but its keys must not.
+    let own: [String] = try clusterFiles(nodeFolder: nodeFolder) + others
+    try remove(own.filter { !foreign.contains($0) && !last.contains($0) } + last)
     if !keepsFolder { rmdir(directory) }
     return try Disk.list(directory)
   }
@@ -136,14 +136,16 @@ public struct OwnFiles {
     return nodes.map { "\($0.dropLast(".crt".count)).kubeconfig" }
   }
 
-  /// The store, the keys and the kubeconfigs.
-  private func clusterFiles() throws -> [String] {
-    try (Self.nodeKubeconfigs(in: directory) + Self.clusterNames.sorted())
+  /// The store, the keys and the kubeconfigs, also those in the node's folder.
+  private func clusterFiles(nodeFolder: String?) throws -> [String] {
+    try Self.clusterFiles(ofNodeIn: nodeFolder ?? "", below: directory)
+      + (Self.nodeKubeconfigs(in: directory) + Self.clusterNames.sorted())
       .filter { Disk.mayExist("\(directory)/\($0)") }
   }
 
-  private func removeClusterFiles(ofNodeIn folder: String?) throws {
-    if let folder, !folder.isEmpty { try remove(Self.clusterNames.map { "\(folder)/\($0)" }) }
+  /// - Parameter folder: empty for a worker, whose node has no folder of its own.
+  private static func clusterFiles(ofNodeIn folder: String, below directory: String) -> [String] {
+    folder.isEmpty ? [] : clusterNames.sorted().map { "\(folder)/\($0)" }.filter { Disk.mayExist("\(directory)/\($0)") }
   }
 
   private func remove(_ names: [String]) throws {

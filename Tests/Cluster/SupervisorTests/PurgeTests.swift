@@ -1,8 +1,9 @@
 import ClusterPlan
 import Linux
-import Machines
 import TestKit
 import Testing
+
+@testable import Machines
 
 struct PurgeTests {
   private let folder = TestFolder()
@@ -15,5 +16,19 @@ struct PurgeTests {
     try state.save(directory: folder.path)
     #expect(try OwnFiles(in: folder.path).purge() == ["node"])
     #expect(try Disk.list(folder.path + "/node") == ["volumes"])
+  }
+
+  @Test(arguments: [true, false]) func theUsersFilesInANodeFolderAreNeverDeleted(purges: Bool) throws {
+    try Disk.makeDirectories(folder.path + "/node/store/mine")
+    try OwnFiles.noteForeign(in: folder.path)
+    try Disk.makeDirectories(folder.path + "/node/pki")
+    var state = MachineState()
+    state.firstNode = .init(baseName: "node", name: "node-1", folder: "node")
+    try state.save(directory: folder.path)
+    let files = try OwnFiles(in: folder.path)
+    if purges { _ = try files.purge() } else { try files.forgetCluster() }
+    let left = try Disk.list(folder.path + "/node")
+    try #require(left.count == 1 && left[0].hasPrefix(purges ? "store" : "store.left-"), "\(left)")
+    #expect(Disk.exists("\(folder.path)/node/\(left[0])/mine"))
   }
 }
