@@ -29,8 +29,9 @@ enum ImageImportReport {
     let others = all.filter { name in !readers.contains { $0.name == name } }
     guard !others.isEmpty else { return lines }
     return lines + [
-      "\(readers.isEmpty ? "perhaps " : "")not imported for \(list(others)): run this command on each node's machine "
-        + "with its --data-dir, or push the image to a registry"
+      "\(readers.isEmpty ? "perhaps " : "")not imported for \(list(others)): an import reaches only the nodes of its "
+        + "own machine. If another node still lacks the image, run this command on its machine with its --data-dir, "
+        + "or push the image to a registry"
     ]
   }
 
