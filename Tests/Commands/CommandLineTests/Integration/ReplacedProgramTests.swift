@@ -33,5 +33,7 @@ import Testing
     kill(old, SIGKILL)
     let isRestarted: Bool = waitUntil(seconds: 30) { servers().contains { $0 != old && program(of: $0) == own } }
     #expect(isRestarted, "\(up.errors)")
+    func name(of pid: Int32) -> String? { try? String(contentsOfFile: "/proc/\(pid)/comm", encoding: .utf8) }
+    #expect(waitUntil(seconds: 10) { servers().contains { $0 != old && name(of: $0) == "martlet\n" } })
   }
 }
