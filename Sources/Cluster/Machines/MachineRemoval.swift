@@ -115,13 +115,17 @@ public struct MachineRemoval {
   }
 
   /// Removes another machine's store member and Node.
-  public func remove(_ name: String, by api: APIClient) async throws {
+  ///
+  /// - Parameter confirm: gets a warning before a machine that is in service is removed, and throws to prevent that.
+  public func remove(_ name: String, by api: APIClient, confirm: (String) throws -> Void) async throws {
     var addresses: [String]?
     var uid: String?
+    var isInService: Bool = false
     do {
       let node: Value = try await api.get(.nodes, name: name)
       addresses = node["status"]["addresses"].elements.compactMap { $0["address"].string }
       uid = NodeView(node).uid
+      isInService = NodeView(node).isReady && !NodeView(node).isUnschedulable
     } catch let error as StatusError where error.code == 404 {
       // A control-plane machine may have no node.
     } catch { throw StartFailure("cannot read node \(name)", cause: error) }
@@ -129,6 +133,14 @@ public struct MachineRemoval {
     let member: MemberList.Member? =
       state.storeURL == nil ? nil : try await member(of: name, addresses: addresses, in: store.list(), by: api)
     guard member != nil || addresses != nil else { throw StartFailure("the cluster has no machine named \(name)") }
+    if isInService {
+      let losses: String = member == nil ? "its Node and its pods" : "its store member, its Node and its pods"
+      try confirm("Node \(name) is Ready, and has not been drained. Removing it deletes \(losses).")
+    } else if addresses == nil, let member, let port = member.peerPort,
+      await HTTPProbe.isListening(host: member.host, port: port)
+    {
+      try confirm("The store member of \(name) is running. Removing it stops that machine.")
+    }
     if let id = member?.id {
       try await store.converge(to: "remove the member", from: directory) {
         $0.members.map(\.id).contains(id) ? .remove(id) : nil
