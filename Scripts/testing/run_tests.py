@@ -154,7 +154,7 @@ def script_jobs(scripts: list[Test], is_background: bool) -> list[Job]:
     return [Job(script.name, [script.name], tools_of([script]), is_background=is_background) for script in scripts]
 
 
-def run(pool: Pool, program: list[str], tests: list[Test], background: list[Test], alone: list[Test], workers: int | None) -> None:
+def run(pool: Pool, program: list[str], tests: list[Test], scripts: list[Job], alone: list[Test], workers: int | None) -> None:
     try:
         durations: dict[str, float] = json.loads(DURATIONS.read_text())
     except (OSError, ValueError):
@@ -162,8 +162,10 @@ def run(pool: Pool, program: list[str], tests: list[Test], background: list[Test
     width = workers or len(os.sched_getaffinity(0))
     extra = 0 if workers else 2 * width
     unit = swift_jobs([test for test in tests if not test.is_integration], program)
+    # A script makes the namespaces that it needs, so it may run beside any suite.
+    unit += [job for job in scripts if not job.is_background]
     integration = [test for test in tests if test.is_integration]
-    pool.run(script_jobs(background, True), 1)
+    pool.run([job for job in scripts if job.is_background], 1)
     if not integration or tools.call('"$@" true 2>/dev/null', *ISOLATED):
         pool.run(in_order(unit + swift_jobs(integration, ISOLATED + program), durations), width, extra)
     else:
@@ -199,7 +201,8 @@ def main() -> None:
 
     tests = [test for test in chosen if test not in sample + long]
     alone = [test for test in chosen if test in long or "quiet" in test.tools]
-    background = [test for test in chosen if test in sample and test not in alone]
+    foreground = [test for test in chosen if test in sample and "foreground" in test.tools]
+    background = [test for test in chosen if test in sample and test not in alone + foreground]
     early = [test for test in background if not any(tool.programs or tool.products for tool in tools_of([test]))]
     modules = {test.module for test in tests}
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
@@ -210,7 +213,8 @@ def main() -> None:
         program = build(modules, tools_of(chosen), options)
         if tests:
             check_catalog(program, known, modules)
-        run(pool, program, tests, [test for test in background if test not in early], alone, options.num_workers)
+        scripts = script_jobs([test for test in background if test not in early], True) + script_jobs(foreground, False)
+        run(pool, program, tests, scripts, alone, options.num_workers)
     finally:
         pool.stop()
     if any(tool.programs for tool in tools_of(chosen)):

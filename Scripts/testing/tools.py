@@ -14,7 +14,11 @@ OLDER_BINARY = "MARTLET_OLDER_BINARY"
 
 @dataclasses.dataclass(eq=False)
 class Tool:
-    """An entry of Tests/tools.json. `root` is the user, and `quiet` a machine on which no other test runs."""
+    """An entry of Tests/tools.json.
+
+    `root` is the user, and `quiet` a machine on which no other test runs. A script of CI's sample that needs `foreground`
+    runs among the suites, and not in the processor time that they leave.
+    """
 
     name: str
     includes: Sequence[str] = ()
