@@ -163,14 +163,14 @@ def run(pool: Pool, program: list[str], tests: list[Test], scripts: list[Job], a
     extra = 0 if workers else 2 * width
     unit = swift_jobs([test for test in tests if not test.is_integration], program)
     # A script makes the namespaces that it needs, so it may run beside any suite.
-    unit += [job for job in scripts if not job.is_background]
+    parallel = unit + [job for job in scripts if not job.is_background]
     integration = [test for test in tests if test.is_integration]
     pool.run([job for job in scripts if job.is_background], 1)
     if not integration or tools.call('"$@" true 2>/dev/null', *ISOLATED):
-        pool.run(in_order(unit + swift_jobs(integration, ISOLATED + program), durations), width, extra)
+        pool.run(in_order(parallel + swift_jobs(integration, ISOLATED + program), durations), width, extra)
     else:
         say("integration suites run one at a time: namespaces of their own need root and iproute2")
-        pool.run(in_order(unit, durations), width, extra)
+        pool.run(in_order(parallel, durations), width, extra)
         pool.run(in_order(swift_jobs(integration, program), durations), 1)
     pool.drain()
     pool.run(script_jobs(alone, False), 1)
