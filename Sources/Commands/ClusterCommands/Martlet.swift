@@ -2,7 +2,6 @@ import ArgumentParser
 import Diagnostics
 import EtcdTools
 import KubeAPI
-import Linux
 import OrchestratorCommands
 import StoreCommands
 import StoreMember
@@ -40,8 +39,7 @@ struct Martlet: AsyncParsableCommand {
 }
 
 @MainActor public func runMartlet() async {
-  // Once the program's file has been replaced, parts start through `/proc/self/exe`, and the kernel names them `exe`.
-  if Disk.readLine("/proc/self/comm") == "exe" { try? Disk.setIfPresent("/proc/self/comm", to: "martlet") }
+  EntryPoint.nameProcess("martlet")
   Orchestrator.runShimIfAsked(Array(CommandLine.arguments.dropFirst()))
   await EntryPoint.run(Martlet.self) {
     let arguments: [String] = try UpConfigFile.expand(SupervisedNode.normalise($0) { MachineNetwork.hasNode })

@@ -28,6 +28,11 @@ public enum EntryPoint {
     Array(try StoreFlags.normalise(["store"] + flags, environment: [:]).dropFirst())
   }
 
+  /// Gives the program's name to a process that was started through `/proc/self/exe`, which the kernel names `exe`.
+  public static func nameProcess(_ name: String) {
+    if Disk.readLine("/proc/self/comm") == "exe" { try? Disk.setIfPresent("/proc/self/comm", to: name) }
+  }
+
   /// Runs the subcommand of `root` that the arguments name, after `normalise` has rewritten them.
   ///
   /// Runs on the main thread, so that the allocator is set up before a second thread exists.

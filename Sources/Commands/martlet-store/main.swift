@@ -1,3 +1,4 @@
 import StoreCommands
 
+EntryPoint.nameProcess("martlet-store")
 await EntryPoint.run(MartletStore.self)
