@@ -116,30 +116,16 @@ public struct MachineRemoval {
 
   /// Removes another machine's store member and Node.
   ///
-  /// - Parameter confirm: gets a warning before a machine that is in service is removed, and throws to prevent that.
-  public func remove(_ name: String, by api: APIClient, confirm: (String) throws -> Void) async throws {
-    var addresses: [String]?
-    var uid: String?
-    var isInService: Bool = false
-    do {
-      let node: Value = try await api.get(.nodes, name: name)
-      addresses = node["status"]["addresses"].elements.compactMap { $0["address"].string }
-      uid = NodeView(node).uid
-      isInService = NodeView(node).isReady && !NodeView(node).isUnschedulable
-    } catch let error as StatusError where error.code == 404 {
-      // A control-plane machine may have no node.
-    } catch { throw StartFailure("cannot read node \(name)", cause: error) }
+  /// - Parameter warn: runs before a machine that is in service is removed, with a sentence about the consequences.
+  public func remove(_ name: String, by api: APIClient, warn: ((String) async throws -> Void)?) async throws {
+    let node: Value? = try await readNode(name, by: api)
+    let addresses: [String]? = node?["status"]["addresses"].elements.compactMap { $0["address"].string }
     let store = try StoreMembership(endpoints: DataDirectory.storeEndpoints(directory))
     let member: MemberList.Member? =
       state.storeURL == nil ? nil : try await member(of: name, addresses: addresses, in: store.list(), by: api)
-    guard member != nil || addresses != nil else { throw StartFailure("the cluster has no machine named \(name)") }
-    if isInService {
-      let losses: String = member == nil ? "its Node and its pods" : "its store member, its Node and its pods"
-      try confirm("Node \(name) is Ready, and has not been drained. Removing it deletes \(losses).")
-    } else if addresses == nil, let member, let port = member.peerPort,
-      await HTTPProbe.isListening(host: member.host, port: port)
-    {
-      try confirm("The store member of \(name) is running. Removing it stops that machine.")
+    guard member != nil || node != nil else { throw StartFailure("the cluster has no machine named \(name)") }
+    if let warn, let warning = await Self.warning(aboutRemoving: name, node: node, member: member) {
+      try await warn(warning)
     }
     if let id = member?.id {
       try await store.converge(to: "remove the member", from: directory) {
@@ -147,7 +133,32 @@ public struct MachineRemoval {
       }
       say("removed the store member of \(name)")
     }
-    if addresses != nil { try await deleteNode(name, uid: uid, by: api) }
+    if let node { try await deleteNode(name, uid: NodeView(node).uid, by: api) }
+  }
+
+  /// - Returns: nil if there is no such Node. A control-plane machine may have none.
+  private func readNode(_ name: String, by api: APIClient) async throws -> Value? {
+    do {
+      return try await api.get(.nodes, name: name)
+    } catch let error as StatusError where error.code == 404 {
+      return nil
+    } catch { throw StartFailure("cannot read node \(name)", cause: error) }
+  }
+
+  /// - Returns: nil for a machine that is dead or drained, because removing such a machine is the usual case.
+  private static func warning(aboutRemoving name: String, node: Value?, member: MemberList.Member?) async -> String? {
+    guard let node else {
+      guard let member, await isRunning(member) else { return nil }
+      return "The store member of \(name) is running. Removing it stops that machine."
+    }
+    guard NodeView(node).isReady, !NodeView(node).isUnschedulable else { return nil }
+    let losses: String = member == nil ? "its Node and its pods" : "its store member, its Node and its pods"
+    return "Node \(name) is Ready, and has not been drained. Removing it deletes \(losses)."
+  }
+
+  private static func isRunning(_ member: MemberList.Member) async -> Bool {
+    guard let port = member.peerPort else { return false }
+    return await HTTPProbe.isListening(host: member.host, port: port)
   }
 
   /// - Parameter addresses: those of the machine's Node; nil if it has none.
@@ -159,9 +170,7 @@ public struct MachineRemoval {
     guard let founder = await FounderName.read(by: api) else { return found }
     if founder.node == name { return found ?? list.members.first { $0.id == founder.member && $0 != list.own } }
     // A machine named like the first machine's member may just have been removed, and the command be repeated.
-    if let found, found.id == founder.member, found.name == name, addresses == nil, let port = found.peerPort,
-      await HTTPProbe.isListening(host: found.host, port: port)
-    {
+    if let found, found.id == founder.member, found.name == name, addresses == nil, await Self.isRunning(found) {
       throw StartFailure(
         "the cluster has no machine named \(name). The store member \(name) is that of \(founder.node), and is running")
     }

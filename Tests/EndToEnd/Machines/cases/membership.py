@@ -3,7 +3,7 @@
 import signal
 
 from api import manifest
-from cluster import HEALTHY, NODE_READY, Host
+from cluster import CLUSTER_READY, HEALTHY, NODE_READY, Host
 
 from .case import NAMESPACE, Case, ask, run_back, traces
 
@@ -109,3 +109,18 @@ class NamesOfMembers(Case):
         a.machine.power_on()
         a.launch(["martlet", "up"])
         a.wait_for_verdict(f"The store has no leader, and no answer from m2 at {m2.address}")
+
+
+class RemovalByMistake(Case):
+    def test_ctrl_c_saves_a_running_machine_that_has_no_node(self) -> None:
+        a, b = self.cluster.control_plane = [self.cluster.install(name) for name in "ab"]
+        a.up("--no-node")
+        b.launch([*a.join_command("--control-plane"), "--no-node"]).wait_for_text(CLUSTER_READY)
+        members = [member["name"] for member in a.store_members()]
+        self.assertIn("b", members)
+        # `script` gives the command a terminal, and passes the interruption on as a key press.
+        typist = "(until grep -qs Ctrl-C screen; do sleep 0.1; done; printf '\\003')"
+        outcome = a.machine.run(["sh", "-c", f"{typist} | script -qfec 'martlet remove b --data-dir {a.data}' screen"], check=False)
+        self.assertIn("The store member of b is running", outcome.output)
+        self.assertEqual(outcome.status, 128 + signal.SIGINT)
+        self.assertCountEqual([member["name"] for member in a.store_members()], members)

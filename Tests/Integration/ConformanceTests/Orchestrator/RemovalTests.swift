@@ -4,12 +4,12 @@ import Testing
 
 @Suite(.needs("cluster", "script"))
 struct RemovalTests {
-  @Test("On a terminal, martlet remove asks before it removes a node that is in service")
-  func asking() throws {
+  @Test("On a terminal, martlet remove warns and waits before it removes a node that is in service")
+  func warning() throws {
     let cluster = try LocalClusterFixture()
     defer { cluster.stop() }
     let martlet = try #require(Peers.martlet)
-    for name in ["confirmed", "forced", "drained", "dead", "scripted"] {
+    for name in ["healthy", "forced", "drained", "dead", "scripted"] {
       try cluster.apply(
         """
         apiVersion: v1
@@ -19,17 +19,22 @@ struct RemovalTests {
         status: {conditions: [{type: Ready, status: "\(name == "dead" ? "Unknown" : "True")"}]}
         """)
     }
-    func removeOnTerminal(_ words: String, typing answer: String = "") throws -> Program.Outcome {
-      let command = "'\(martlet.path)' remove \(words) --data-dir '\(cluster.directory)'"
-      return try Program(path: "/usr/bin/script").run(["-qec", command, "/dev/null"], input: answer)
+    let terminal = Program(path: "/usr/bin/script")
+    func removal(_ words: String) -> [String] {
+      ["-qec", "'\(martlet.path)' remove \(words) --data-dir '\(cluster.directory)'", "/dev/null"]
     }
 
-    let refused = try removeOnTerminal("confirmed", typing: "no\n")
-    #expect(refused.status == 1 && refused.output.contains("Node confirmed is Ready, and has not been drained"))
-    #expect(try cluster.kubectl("get", "nodes", "-o", "name").contains("node/confirmed"))
+    // Nobody answers, as in a script that somebody has started from a terminal.
+    let waiting = try terminal.start(removal("healthy"))
+    try #require(waitUntil(seconds: 30) { waiting.output.contains("press Ctrl-C to cancel") })
+    #expect(waiting.output.contains("Node healthy is Ready, and has not been drained"))
+    #expect(try cluster.kubectl("get", "nodes", "-o", "name").contains("node/healthy"))
 
-    #expect(try removeOnTerminal("confirmed", typing: "yes\n").status == 0)
-    for words in ["forced --yes", "drained", "dead"] { #expect(try removeOnTerminal(words).status == 0, "\(words)") }
+    for words in ["forced --yes", "drained", "dead"] {
+      let outcome = try terminal.run(removal(words))
+      #expect(outcome.status == 0 && !outcome.output.contains("Ctrl-C"), "\(words)")
+    }
+    #expect(waiting.waitUntilExit(seconds: 60) && waiting.status == 0)
     try martlet.setUp(["remove", "scripted", "--data-dir", cluster.directory])
     #expect(try cluster.kubectl("get", "nodes", "-o", "name") == "node/test-node\n")
   }
