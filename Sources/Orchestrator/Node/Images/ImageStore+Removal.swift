@@ -36,12 +36,12 @@ extension ImageStore {
       var hasRemoved: Bool = try removeAbandonedWorkspaces()
       let parts = try (descriptors() + arrivingImages()).map(parts)
       let layers = Set(parts.flatMap(\.layers).map(\.hex))
-      for name in Disk.names(in: layersDirectory) where !layers.contains(name) {
+      for name in Self.ownNames(in: layersDirectory) where !layers.contains(name) {
         if try removeUnlessHeld(layer: name) { hasRemoved = true }
       }
       let blobs = Set(parts.flatMap(\.blobs).map(\.hex))
       for directory in [root + "/blobs/sha256", incoming] {
-        for name in Disk.names(in: directory) where !blobs.contains(name) {
+        for name in Self.ownNames(in: directory) where !blobs.contains(name) {
           // A pull stores its blobs one by one before the image exists, so recent blobs may still be needed.
           var info = stat()
           guard stat("\(directory)/\(name)", &info) == 0 else { continue }
@@ -58,9 +58,20 @@ extension ImageStore {
   /// The caller holds the lock. Returns whether any workspace was removed.
   @discardableResult
   func removeAbandonedWorkspaces() throws -> Bool {
-    let paths: [String] = Disk.names(in: staging).map { "\(staging)/\($0)" }.filter(isFree)
+    let paths: [String] = Self.ownNames(in: staging).map { "\(staging)/\($0)" }.filter(isFree)
     for path in paths { try Disk.removeTree(path) }
     return !paths.isEmpty
+  }
+
+  /// The names that the store may have given, because `images` may also be the user's folder, as with `--data-dir .`.
+  ///
+  /// Such a name is a digest or a long random number, with or without a prefix. Earlier releases also staged files
+  /// under the names `layout` and `layer-…`.
+  private static func ownNames(in directory: String) -> [String] {
+    Disk.names(in: directory).filter { name in
+      let digits: Substring = name.trimmingPrefix(smallPrefix).trimmingPrefix(asidePrefix)
+      return digits.count > 8 && digits.allSatisfy(\.isHexDigit) || name == "layout" || name.hasPrefix("layer-")
+    }
   }
 
   /// Renames the layer before deleting it, or a later pull would mistake a half-removed layer for a complete one.

@@ -21,10 +21,13 @@ extension ImageStore {
   @discardableResult
   func setAside(layer name: String) throws(SystemError) -> String {
     let path: String = "\(layersDirectory)/\(name)"
-    let aside: String = "\(layersDirectory)/old-\(UInt64.random(in: 0...UInt64.max))"
+    let aside: String = "\(layersDirectory)/\(Self.asidePrefix)\(UInt64.random(in: 0...UInt64.max))"
     guard rename(path, aside) == 0 else { throw SystemError("rename", path) }
     return aside
   }
+
+  /// Begins the name of a layer that has been set aside.
+  static let asidePrefix: String = "old-"
 
   /// The ``inventory(of:)`` of a pulled image when it was unpacked.
   static let inventoryAnnotation: String = "io.martlet.image.inventory"

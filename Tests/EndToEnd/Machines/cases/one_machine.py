@@ -204,7 +204,7 @@ class Stopping(Case):
 
     def test_purge_leaves_the_users_own_files(self) -> None:
         self.host.martlet("down", "--purge", "--data-dir", self.host.data, check=False)
-        earlier = ["images/cat.png", "logs/app.log", "run/script", "prod.kubeconfig"]
+        earlier = ["images/staging/cat.png", "logs/app.log", "node/pods/web/pod.yaml", "run/script", "prod.kubeconfig"]
         later = ["staging.kubeconfig", "node-x.kubeconfig", "volumes/notes"]
 
         def write(names: list[str]) -> None:

@@ -69,6 +69,20 @@ extension ImageStoreTests {
     }
   }
 
+  @Test func `a sweep removes the store's leftovers, but not the user's files`() throws {
+    try withStore { store, _ in
+      try store.prepare()
+      let digest = Digest(of: [1]).hex
+      let own = [
+        "layers/\(digest)", "layers/old-\(UInt64.max)", "staging/\(UInt64.max)", "staging/layout", "incoming/\(digest)",
+      ]
+      let users = ["layers/base.tar", "staging/2027", "staging/old-logo.png", "incoming/cat.png"]
+      for name in own + users { try Disk.write([1] as [UInt8], to: "\(store.root)/\(name)") }
+      try store.sweep(now: .wallClock(), keepsDownloads: false)
+      #expect((own + users).filter { Disk.exists("\(store.root)/\($0)") } == users)
+    }
+  }
+
   @Test func `removals neither wait for an unpack nor take its layers`() throws {
     try withStore { store, layout in
       let image = try importNote(into: store, at: layout + "-1")

@@ -54,6 +54,13 @@ struct PodPaths: Sendable {
   func knownUIDs() -> Set<String> {
     // A pod's folder is NAMESPACE_NAME_UID. On a worker machine the logs of `martlet up` lie beside these.
     let logged = Disk.names(in: logs).compactMap { $0.split(separator: "_").dropFirst(2).last.map(String.init) }
-    return Set(Disk.names(in: pods) + logged)
+    return Set((Disk.names(in: pods) + logged).filter(Self.isUID))
+  }
+
+  /// Whether a name is a UUID, or a static pod's digest. The agent deletes the files of pods that it doesn't know, and
+  /// `pods` and `logs` may also hold the user's files, as with `--data-dir .`.
+  private static func isUID(_ name: String) -> Bool {
+    let digits: String = name.filter { $0 != "-" }
+    return digits.utf8.count == 32 && digits.allSatisfy(\.isHexDigit)
   }
 }
