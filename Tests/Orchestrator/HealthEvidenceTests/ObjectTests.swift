@@ -69,12 +69,14 @@ private func time(_ second: Int64) -> Timestamp { Timestamp(secondsSinceEpoch: 1
 }
 
 @Suite struct RefusalTests {
-  private func level(_ reason: String, times: Int = 1, over span: Int64 = 0, age: Int = 0, isOwn: Bool = true) -> String
-  {
+  private func level(
+    _ reason: String, saying message: String = "", times: Int = 1, over span: Int64 = 0, age: Int = 0,
+    isOwn: Bool = true
+  ) -> String {
     let event: Value = [
       "involvedObject": ["kind": "Service", "namespace": "shop", "name": "web"], "reason": Value(reason),
       "count": Value(times), "firstTimestamp": Value(time(0)), "lastTimestamp": Value(time(span)),
-      "eventTime": isOwn ? Value(time(0)) : .null,
+      "eventTime": isOwn ? Value(time(0)) : .null, "message": Value(message),
     ]
     let (trouble, warning) = Refusal.judge(event, age: .seconds(age))
     return trouble != nil ? "failing" : warning != nil ? "warning" : "nothing"
@@ -85,6 +87,12 @@ private func time(_ second: Int64) -> Timestamp { Timestamp(secondsSinceEpoch: 1
     #expect(level("New") == "warning" && level("New", times: 3, over: 30) == "failing")
     #expect(level("New", times: 3, over: 3_600) == "warning", "a reminder is no retry")
     #expect(level("New", times: 3, over: 30, age: 331) == "nothing")
+  }
+
+  @Test func theRemovalOfANodeDoesNotMakeItsPodsServicesFail() {
+    let reason = "FailedToUpdateEndpointSlices"
+    #expect(level(reason, saying: "skipping Pod p for Service shop/web: Node n Not Found", times: 5) == "warning")
+    #expect(level(reason, saying: "a webhook denied the request", times: 5) == "failing")
   }
 
   @Test func aRefusalOfTheObjectItselfStandsButAnotherProgramsDoesNotCount() {

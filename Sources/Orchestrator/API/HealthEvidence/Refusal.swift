@@ -38,9 +38,11 @@ public enum Refusal {
     guard age < repetition || standing.contains(reason) else { return (nil, nil) }
     let (kind, message): (String, String) = (object["kind"].string ?? "", event["message"].string ?? "")
     let count: Int64 = event["count"].integer ?? 1
-    // A node's warnings are mostly about what it has repaired.
+    // A node's warnings are mostly about what it has repaired. The pods of a deleted node are deleted within a minute.
+    let endsByItself: Bool =
+      kind == "Node" || reason == "FailedToUpdateEndpointSlices" && message.hasSuffix(" Not Found")
     let isRetried: Bool =
-      kind != "Node" && count >= repetitions && Events.time(of: event).since(first) / count < repetition
+      !endsByItself && count >= repetitions && Events.time(of: event).since(first) / count < repetition
     // The same reason also says that a policy is enforced for all but some odd packets.
     let isUnenforced: Bool = reason == "NotEnforced" && !message.hasPrefix("Enforced")
     let view: AnyObjectView = AnyObjectView(["metadata": object])
