@@ -58,8 +58,8 @@ struct DownCommand: AsyncParsableCommand {
       Disk.kind(folder) != .link && Disk.names(in: folder).contains { $0.hasPrefix("pvc-") || $0 == ".trash" }
     }
     guard !folders.isEmpty else { return "kept files that are older than the cluster, or that Martlet didn't create" }
-    return
-      "kept files that are older than the cluster; they include volumes' data in \(folders.joined(separator: " and "))"
+    return "kept the folders that existed before Martlet's first start, and with them the volumes' data in "
+      + folders.joined(separator: " and ")
   }
 
   /// A purge ends a rehearsal on a spare machine, so an operator may well try it on one of the original's.
@@ -76,24 +76,32 @@ struct DownCommand: AsyncParsableCommand {
         + "rehearsal, run \(rejoin). To erase everything, add --yes")
   }
 
-  private static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
+  /// Says what a purge will erase, and which volumes it will keep.
+  static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
+    let files: OwnFiles = try OwnFiles(in: directory)
+    func isErased(_ path: String) -> Bool { files.has(String(path.trimmingPrefix(directory + "/"))) }
     func line(_ what: String, _ paths: [String]) -> String? {
-      let present: [String] = paths.filter(Disk.exists)
-      let bytes: Int64 = present.reduce(0) { $0 + Disk.usage(of: $1) }
-      return present.isEmpty ? nil : "  \(what) (\(GoText.size(UInt64(bytes))))"
+      let erased: [String] = paths.filter(isErased)
+      let bytes: Int64 = erased.reduce(0) { $0 + Disk.usage(of: $1) }
+      return erased.isEmpty ? nil : "  \(what) (\(GoText.size(UInt64(bytes))))"
     }
     // A purge removes a link, and not what it leads to.
-    let folders: [String] = try TrashCommand.volumeFolders(in: directory).filter { Disk.kind($0) != .link }
-    let volumes: [String] = try folders.flatMap { folder in
+    let folders: [String] = try TrashCommand.volumeFolders(in: directory).filter { Disk.kind($0) == .directory }
+    let volumes: [String] = try folders.filter(isErased).flatMap { folder in
       try VolumeTrash(in: folder).liveVolumes().map { "\(folder)/\($0)" }
     }
     let trash: [String] = try folders.map(VolumeTrash.init).flatMap { try $0.entries().map($0.path) }
-    let store: String = hasPeers ? "this machine's member of the store" : "THE ONLY COPY of the cluster's store"
+    let store: String =
+      (try? HistoryRecord(directory: directory))?.claim.isRehearsal == true
+      ? "the store of a rehearsal"
+      : hasPeers ? "this machine's member of the store" : "THE ONLY COPY of the cluster's store"
     return [
       "This stops all pods of this machine, and destroys in \(directory):",
       line("\(store), and the cluster's keys", [directory + "/store"]),
-      line("the data of all volumes, \(volumes.count) in number", volumes), line("the volumes in the trash", trash),
+      line("the data of \(volumes.count) volume\(volumes.count == 1 ? "" : "s")", volumes),
+      line("the volumes in the trash", trash),
       line("the snapshots and the archive of changes", [directory + "/snapshots"]), "  images, logs and credentials",
     ].compactMap(\.self)
+      + folders.filter { !isErased($0) }.map { "It keeps \($0), because that folder or its parent predates Martlet." }
   }
 }

@@ -51,7 +51,7 @@ struct RejoinCommand: AsyncParsableCommand {
     let plan: RejoinPlan = try await rejoin.plan(server: given)
     switch plan {
     case .stay:
-      say("this machine is a member of its cluster already")
+      say("this machine knows of no restore that it has missed, so it keeps its data")
       if try DataDirectory.isRunning(directory) { return }
     case .follow(let target), .join(let target): say("rejoining the cluster at \(target.machine)")
     case .findPeer(let url): say("keeping this machine's store, and looking for its other members through \(url)")

@@ -24,6 +24,17 @@ import Testing
     try FileManager.default.createDirectory(atPath: volumes + "/pvc-1", withIntermediateDirectories: true)
     #expect(
       DownCommand.explanation(ofFilesLeftIn: folder.path)
-        == "kept files that are older than the cluster; they include volumes' data in \(volumes)")
+        == "kept the folders that existed before Martlet's first start, and with them the volumes' data in \(volumes)")
+  }
+
+  @Test(arguments: [false, true]) func `a purge announces only the losses that follow`(predates: Bool) throws {
+    let volumes: String = folder.path + "/node/volumes"
+    try FileManager.default.createDirectory(atPath: volumes + "/pvc-1", withIntermediateDirectories: true)
+    if predates {
+      try #"["node"]"#.write(toFile: folder.path + "/.martlet-foreign", atomically: false, encoding: .utf8)
+    }
+    let text = try DownCommand.losses(in: folder.path, hasPeers: false).joined(separator: "\n")
+    #expect(text.contains("the data of 1 volume (") == !predates)
+    #expect(text.contains("It keeps \(volumes)") == predates)
   }
 }

@@ -187,5 +187,5 @@ final class StoreMembers: Part {
 
 /// The store has removed this machine's member.
 struct MachineRemoved: Error {
-  static let hint: String = "Run 'martlet leave' before rejoining; volumes are kept"
+  static let hint: String = "To add it again, run 'martlet leave' and then a new join command; volumes are kept"
 }
