@@ -24,7 +24,7 @@ enum Confirmation {
   /// A command that earlier releases ran without a question must not ask one: scripts that have a terminal would hang.
   static func pause(after warning: String) async throws {
     printError(LogLines.escaped(warning))
-    printError("This can't be undone. Going on in \(pauseSeconds) seconds; press Ctrl-C to cancel.")
+    printError("Going on in \(pauseSeconds) seconds; press Ctrl-C to cancel.")
     try await Task.sleep(for: .seconds(pauseSeconds))
   }
 }
