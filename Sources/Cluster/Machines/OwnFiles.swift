@@ -56,9 +56,42 @@ public struct OwnFiles {
     if foreign.isEmpty { return }
     foreign += foreign.filter { $0.hasPrefix("node") }.flatMap { clusterFiles(ofNodeIn: $0, below: directory) }
     do {
+      foreign += try copyKubeconfigs(among: foreign, in: directory)
       let text = String(decoding: try JSONEncoder().encode(foreign), as: UTF8.self)
       try SecretFiles(directory: directory).write(noteName, text + "\n")
     } catch { throw StartFailure(cause: error) }
+  }
+
+  /// Copies the user's kubeconfigs that a start would overwrite.
+  ///
+  /// - Returns: the names of the copies.
+  private static func copyKubeconfigs(among names: [String], in directory: String) throws -> [String] {
+    try names.filter { $0.hasSuffix("kubeconfig") && clusterNames.contains($0) }.compactMap { name in
+      guard Disk.type("\(directory)/\(name)") == S_IFREG else { return nil }
+      var copy: String = name + ".before-martlet"
+      while Disk.mayExist("\(directory)/\(copy)") { copy += "~" }
+      try SecretFiles(directory: directory).write(copy, bytes: Disk.read("\(directory)/\(name)"))
+      say(
+        "Martlet may overwrite your file {name}, and has copied it to {path}",
+        metadata: ["name": "\(name)", "path": "\(directory)/\(copy)"])
+      return copy
+    }
+  }
+
+  /// The names that a purge keeps because they predate Martlet, although Martlet writes to them, too.
+  public var sharedNames: [String] {
+    let isWorker: Bool = (try? MachineState(directory: directory))?.firstNode?.folder == ""
+    let used: Set<String> = Self.clusterNames.union(Self.machineNames).union(isWorker ? Self.nodeNames : [])
+    return foreign.filter { name in
+      (used.contains(name) || Self.isNumbered(name)) && Disk.exists("\(directory)/\(name)")
+    }.sorted()
+  }
+
+  /// Whether a name is that of one of Martlet's numbered folders, such as `node-2`.
+  private static func isNumbered(_ name: String) -> Bool {
+    ["node-", "apiserver-", restorePrefix, asidePrefix, rehearsalPrefix].contains {
+      name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
+    }
   }
 
   /// Removes the files that make the machine a member of its cluster. Volumes, images, logs and snapshots stay.
@@ -117,9 +150,7 @@ public struct OwnFiles {
     let isNode = nodeFolder == ""
     let others = try Disk.list(directory).filter { name in
       Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
-        || ["node-", "apiserver-", Self.restorePrefix, Self.asidePrefix, Self.rehearsalPrefix].contains {
-          name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
-        }
+        || Self.isNumbered(name)
     }
     // These come last, so that a purge that fails can be repeated.
     let last = [MachineState.fileName, DataDirectory.lockFile, Self.noteName]

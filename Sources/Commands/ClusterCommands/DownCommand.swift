@@ -41,10 +41,15 @@ struct DownCommand: AsyncParsableCommand {
     guard purge else { return say("stopped; the data is in \(directory)") }
     let isLinked: Bool = DataDirectory.isLinked(directory, given: dataDir)
     let elsewhere: [String] = try TrashCommand.volumeFolders(in: directory).compactMap(Disk.target(ofLink:))
-    let left = try OwnFiles(in: directory).purge(keepsFolder: isLinked)
+    let files: OwnFiles = try OwnFiles(in: directory)
+    let shared: [String] = files.sharedNames
+    let left = try files.purge(keepsFolder: isLinked)
     let rest: String = left.isEmpty ? "" : ", except for \(left.joined(separator: ", "))"
     say(left.isEmpty && !isLinked ? "removed \(directory)" : "emptied \(directory)\(rest)")
     if !left.isEmpty { say(Self.explanation(ofFilesLeftIn: directory)) }
+    if !shared.isEmpty {
+      say("Martlet may have written to \(shared.joined(separator: ", ")); look there for the cluster's keys and data")
+    }
     for folder in elsewhere { say("the volumes in \(folder) are kept; remove that folder to erase them") }
     if hasPeers {
       say(
@@ -57,7 +62,9 @@ struct DownCommand: AsyncParsableCommand {
     let folders: [String] = ((try? TrashCommand.volumeFolders(in: directory)) ?? []).filter { folder in
       Disk.kind(folder) != .link && Disk.names(in: folder).contains { $0.hasPrefix("pvc-") || $0 == ".trash" }
     }
-    guard !folders.isEmpty else { return "kept files that are older than the cluster, or that Martlet didn't create" }
+    guard !folders.isEmpty else {
+      return "kept what existed before Martlet's first start, and what Martlet didn't create"
+    }
     return "kept the folders that existed before Martlet's first start, and with them the volumes' data in "
       + folders.joined(separator: " and ")
   }
@@ -76,7 +83,7 @@ struct DownCommand: AsyncParsableCommand {
         + "rehearsal, run \(rejoin). To erase everything, add --yes")
   }
 
-  /// Says what a purge will erase, and which volumes it will keep.
+  /// Says what a purge will erase, and which of Martlet's files it will keep.
   static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
     let files: OwnFiles = try OwnFiles(in: directory)
     func isErased(_ path: String) -> Bool { files.has(String(path.trimmingPrefix(directory + "/"))) }
@@ -95,13 +102,16 @@ struct DownCommand: AsyncParsableCommand {
       (try? HistoryRecord(directory: directory))?.claim.isRehearsal == true
       ? "the store of a rehearsal"
       : hasPeers ? "this machine's member of the store" : "THE ONLY COPY of the cluster's store"
+    let shared: String = files.sharedNames.joined(separator: ", ")
+    let exception: String =
+      "But it keeps what existed before Martlet's first start, with any keys and data that are in it now: \(shared)"
     return [
       "This stops all pods of this machine, and destroys in \(directory):",
       line("\(store), and the cluster's keys", [directory + "/store"]),
       line("the data of \(volumes.count) volume\(volumes.count == 1 ? "" : "s")", volumes),
       line("the volumes in the trash", trash),
       line("the snapshots and the archive of changes", [directory + "/snapshots"]), "  images, logs and credentials",
+      shared.isEmpty ? nil : exception,
     ].compactMap(\.self)
-      + folders.filter { !isErased($0) }.map { "It keeps \($0), because that folder or its parent predates Martlet." }
   }
 }

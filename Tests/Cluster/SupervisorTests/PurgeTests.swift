@@ -18,6 +18,19 @@ struct PurgeTests {
     #expect(try Disk.list(folder.path + "/node") == ["volumes"])
   }
 
+  @Test func theUsersKubeconfigSurvivesAStartAndAPurge() throws {
+    for name in ["kubeconfig", "prod.kubeconfig"] {
+      try Disk.write(Array("mine".utf8), to: "\(folder.path)/\(name)", isDurable: false)
+    }
+    try Disk.makeDirectories(folder.path + "/snapshots")
+    try OwnFiles.noteForeign(in: folder.path)
+    try Disk.write(Array("Martlet's".utf8), to: folder.path + "/kubeconfig", isDurable: false)
+    let files = try OwnFiles(in: folder.path)
+    #expect(files.sharedNames == ["kubeconfig", "snapshots"])
+    #expect(try files.purge().sorted() == ["kubeconfig", "kubeconfig.before-martlet", "prod.kubeconfig", "snapshots"])
+    #expect(try Disk.read(folder.path + "/kubeconfig.before-martlet") == Array("mine".utf8))
+  }
+
   @Test(arguments: [true, false]) func theUsersFilesInANodeFolderAreNeverDeleted(purges: Bool) throws {
     try Disk.makeDirectories(folder.path + "/node/store/mine")
     try OwnFiles.noteForeign(in: folder.path)

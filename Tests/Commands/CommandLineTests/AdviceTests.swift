@@ -35,6 +35,6 @@ import Testing
     }
     let text = try DownCommand.losses(in: folder.path, hasPeers: false).joined(separator: "\n")
     #expect(text.contains("the data of 1 volume (") == !predates)
-    #expect(text.contains("It keeps \(volumes)") == predates)
+    #expect(text.hasSuffix("keys and data that are in it now: node") == predates)
   }
 }
