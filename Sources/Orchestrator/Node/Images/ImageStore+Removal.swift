@@ -69,7 +69,9 @@ extension ImageStore {
   /// under the names `layout` and `layer-…`.
   private static func ownNames(in directory: String) -> [String] {
     Disk.names(in: directory).filter { name in
-      let digits: Substring = name.trimmingPrefix(smallPrefix).trimmingPrefix(asidePrefix)
+      // An interrupted `Disk.write` leaves `NAME.new`.
+      let stem: Substring = name.dropLast(name.hasSuffix(".new") ? ".new".count : 0)
+      let digits: Substring = stem.trimmingPrefix(smallPrefix).trimmingPrefix(asidePrefix)
       return digits.count > 8 && digits.allSatisfy(\.isHexDigit) || name == "layout" || name.hasPrefix("layer-")
     }
   }

@@ -75,6 +75,7 @@ extension ImageStoreTests {
       let digest = Digest(of: [1]).hex
       let own = [
         "layers/\(digest)", "layers/old-\(UInt64.max)", "staging/\(UInt64.max)", "staging/layout", "incoming/\(digest)",
+        "blobs/sha256/\(digest).new",
       ]
       let users = ["layers/base.tar", "staging/2027", "staging/old-logo.png", "incoming/cat.png"]
       for name in own + users { try Disk.write([1] as [UInt8], to: "\(store.root)/\(name)") }
