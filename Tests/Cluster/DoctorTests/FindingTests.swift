@@ -89,6 +89,7 @@ import Testing
     expect(KernelFacts(release: "6.1", isRoot: false).findings, "skipped NeedsRoot")
     expect(KernelFacts(release: "6.1", missingPrograms: ["nft"]).findings, "failure ProgramMissing", saying: "nftables")
     expect(KernelFacts(release: "6.1", crunProblem: "no libcap").findings, "failure ProgramUnusable", saying: "libcap")
+    expect(KernelFacts(release: "6.1", crunLacksSeccomp: true).findings, "warning SeccompUnsupported", saying: "crun")
     expect(KernelFacts(release: "6.1", diskProblem: "/tank").findings, "failure OverlayUnusable", saying: "/tank")
     for feature in KernelFacts.Feature.allCases {
       expect(
@@ -231,6 +232,7 @@ import Testing
     expect(findings(.refused, isReady: false), "failure NodeUnreachable", saying: "martlet remove b")
     expect(findings(.answered, isReady: false), "failure NodeNotReady")
     expect(findings(nil), "skipped NodesNotTried")
+    expect(NodeFacts(unregistered: ["w"]).findings, "failure NodeNotRegistered", saying: "node w")
     expect(NodeFacts(reports: paths(.down)).findings, "failure PathDown")
     expect(NodeFacts(reports: paths(.unknown)).findings, "skipped PathUnknown")
     expect(NodeFacts(reports: paths(problem: "ForeignVXLANPackets")).findings, "warning ForeignVXLANPackets")

@@ -121,12 +121,19 @@ struct NodeFacts {
   }
 
   var nodes: [Node] = []
+  /// The nodes whose agents run on this machine, but which the API server doesn't list.
+  var unregistered: [String] = []
   var reports: [PathReport] = []
   /// Why the nodes, or the paths to their pods, aren't known.
   var obstacles: [Finding] = []
 
   var findings: [Finding] {
-    var found = obstacles + reports.findings(of: .nodes)
+    var found: [Finding] = unregistered.map {
+      .failure(
+        "NodeNotRegistered", "node \($0) runs on this machine, but the cluster has no Node of that name",
+        remedy: "if the machine was removed by mistake, restart Martlet on it; otherwise run 'martlet leave' on it")
+    }
+    found += obstacles + reports.findings(of: .nodes)
     for node in nodes {
       if let contact = node.contact, contact != .answered {
         found.append(

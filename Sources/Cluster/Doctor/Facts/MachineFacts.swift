@@ -28,6 +28,7 @@ struct KernelFacts {
   var errors: [Feature: String] = [:]
   /// Why the installed crun can run no container.
   var crunProblem: String?
+  var crunLacksSeccomp: Bool = false
   /// Why the node's disk can hold no container's root.
   var diskProblem: String?
 
@@ -35,8 +36,11 @@ struct KernelFacts {
     var found: [Finding] = missingPrograms.map {
       .failure("ProgramMissing", "'\($0)' is not installed", remedy: "install the package \(Self.programs[$0] ?? $0)")
     }
-    if let crunProblem {
-      found.append(.failure("ProgramUnusable", crunProblem, remedy: "install your distribution's package crun"))
+    let installCrun: String = "install your distribution's package crun"
+    if let crunProblem { found.append(.failure("ProgramUnusable", crunProblem, remedy: installCrun)) }
+    if crunLacksSeccomp {
+      let cause: String = "crun was built without libseccomp, so the node refuses containers with a seccomp profile"
+      found.append(.warning("SeccompUnsupported", cause, remedy: installCrun))
     }
     // Without the right to mount, the trial says nothing about the disk.
     if let diskProblem, errors[.namespaces] == nil {

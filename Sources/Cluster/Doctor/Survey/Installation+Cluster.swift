@@ -125,8 +125,10 @@ extension Installation {
   func otherNodes() async throws -> NodeFacts {
     let deadline = ContinuousClock.now + timeout - Checkup.Limits.answer * 1.5
     var facts = NodeFacts()
+    var listed: Set<String>?
     do {
       let nodes = try await listNodes()
+      listed = Set(nodes.map(\.name))
       var probes = nodes.map { node in
         Probe(
           host: node.address("InternalIP") ?? node.address("ExternalIP") ?? "",
@@ -143,6 +145,7 @@ extension Installation {
       } while !probes.isEmpty && .now < deadline
     } catch { facts.obstacles = [Finding(error)] }
     let agents = await agents.value
+    if let listed { facts.unregistered = agents.settings.map(\.name).filter { !listed.contains($0) } }
     facts.reports = agents.reports
     facts.obstacles += agents.obstacles
     return facts

@@ -14,9 +14,11 @@ extension Installation {
     if !usesCrun {
       facts.missingPrograms.removeAll { $0 == "crun" }
     } else if !facts.missingPrograms.contains("crun") {
-      do { facts.crunProblem = try await blocking { try CrunFeatures.ask().problem(on: .detect()) } } catch {
-        facts.crunProblem = "\(error)"
-      }
+      do {
+        let (crun, cgroups): (CrunFeatures, Cgroups) = try await blocking { (try CrunFeatures.ask(), .detect()) }
+        facts.crunProblem = crun.problem(on: cgroups)
+        facts.crunLacksSeccomp = crun.lacksSeccomp
+      } catch { facts.crunProblem = "\(error)" }
     }
     func has(_ word: String, in path: String) -> Bool { NodeFiles.text(path)?.contains(word) == true }
     if !has("\toverlay\n", in: "/proc/filesystems"),

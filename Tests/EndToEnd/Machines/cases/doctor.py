@@ -104,6 +104,9 @@ class DoctorBeforeStart(DoctorCase):
     def test_kernel_and_cgroups(self):
         no_crun = after_mounts("for path in $(which -a crun); do mount --bind /dev/null $path; done")
         self.expect(self.host, "kernel", "ProgramMissing", saying="crun", prefix=no_crun)
+        (self.host.machine.disk / "bare-crun").write_text("#!/bin/sh\necho crun version 1.8 +CAP +EBPF\n")
+        bare_crun = after_mounts("chmod +x bare-crun; mount --bind bare-crun $(which crun)")
+        self.expect(self.host, "kernel", "SeccompUnsupported", saying="libseccomp", prefix=bare_crun)
         for right, features in ("sys_admin", ["namespaces"]), ("net_admin", ["bridge", "veth", "nftables", "vxlan"]):
             findings = self.doctor(self.host, "kernel", prefix=["setpriv", f"--bounding-set=-{right}"])
             self.assertEqual([each["cause"].split(":")[0] for each in findings], [f"cannot use {x}" for x in features])

@@ -36,6 +36,9 @@ public struct CrunFeatures: Sendable, Equatable {
   /// Whether an exec gets its own user's `HOME`, and not root's.
   var findsHomeOfExec: Bool { isAtLeast(1, 5) }
 
+  /// Whether it was built without libseccomp, so that the node refuses containers that have a seccomp profile.
+  public var lacksSeccomp: Bool { lacks("+SECCOMP") }
+
   /// Why this crun can confine no container; nil if it can.
   public func problem(on cgroups: Cgroups) -> String? {
     if lacks("+CAP") { return "crun was built without libcap, so it would ignore containers' users and capabilities" }
@@ -47,7 +50,7 @@ public struct CrunFeatures: Sendable, Equatable {
   func check(_ configuration: ContainerConfiguration, on cgroups: Cgroups) throws(RuntimeError) {
     func refuse(_ text: String) -> RuntimeError { RuntimeError(.invalidConfiguration, "Cannot enforce " + text) }
     let (security, resources) = (configuration.security, configuration.resources)
-    if lacks("+SECCOMP"), !security.isPrivileged, security.filtersSystemCalls || security.systemCallProfile != nil {
+    if lacksSeccomp, !security.isPrivileged, security.filtersSystemCalls || security.systemCallProfile != nil {
       throw refuse("the seccomp profile: crun was built without libseccomp")
     }
     let ofPod: ContainerConfiguration.Resources = .init(limitsOf: resources.podSpecification)
