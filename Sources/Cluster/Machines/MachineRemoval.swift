@@ -181,14 +181,19 @@ public struct MachineRemoval {
   private func deleteNode(_ name: String, uid: String? = nil, by api: APIClient) async throws {
     // The store may be choosing a new leader.
     let deadline: ContinuousClock.Instant = .now + .seconds(20)
-    for attemptsLeft in (0..<10).reversed() {
+    let attempts: Int = 10
+    for attempt in 1...attempts {
       do {
         try await api.delete(.nodes, name: name, uid: uid)
         break
       } catch let error as StatusError where error.isObjectOutdated {
-        break
+        // An earlier attempt may have deleted the Node, and its answer may have been lost.
+        guard attempt == 1 else { break }
+        return say("node \(name) had already been deleted")
       } catch {
-        guard attemptsLeft > 0, .now < deadline else { throw StartFailure("cannot delete node \(name)", cause: error) }
+        guard attempt < attempts, .now < deadline else {
+          throw StartFailure("cannot delete node \(name)", cause: error)
+        }
         try await Task.sleep(for: .milliseconds(500))
       }
     }

@@ -13,6 +13,7 @@ public struct OwnFiles {
   /// A JSON list of the names that the directory had before the first start. Absent where it was empty.
   /// For a node's folder that existed already, the list also has the paths of the files in it that have `clusterNames`.
   private static let noteName = ".martlet-foreign"
+  private static let copySuffix: String = ".before-martlet"
   private static let clusterNames: Set<String> = [
     "api-servers", "controller-manager.kubeconfig", "kubeconfig", "node.kubeconfig", "pki", "pod-cidr",
     "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile, BackupStatus.fileName, HistoryRecord.fileName,
@@ -68,7 +69,7 @@ public struct OwnFiles {
   private static func copyKubeconfigs(among names: [String], in directory: String) throws -> [String] {
     try names.filter { $0.hasSuffix("kubeconfig") && clusterNames.contains($0) }.compactMap { name in
       guard Disk.type("\(directory)/\(name)") == S_IFREG else { return nil }
-      var copy: String = name + ".before-martlet"
+      var copy: String = name + copySuffix
       while Disk.mayExist("\(directory)/\(copy)") { copy += "~" }
       try SecretFiles(directory: directory).write(copy, bytes: Disk.read("\(directory)/\(name)"))
       say(
@@ -76,6 +77,12 @@ public struct OwnFiles {
         metadata: ["name": "\(name)", "path": "\(directory)/\(copy)"])
       return copy
     }
+  }
+
+  /// The oldest copies of the user's kubeconfigs, each with the name of its original.
+  public var copies: [(name: String, original: String)] {
+    let names: [String] = foreign.filter { $0.hasSuffix(Self.copySuffix) && Disk.exists("\(directory)/\($0)") }
+    return names.sorted().map { ($0, String($0.dropLast(Self.copySuffix.count))) }
   }
 
   /// The names that a purge keeps because they predate Martlet, although Martlet writes to them, too.

@@ -129,7 +129,10 @@ public final class MachineSupervisor {
   /// These don't stop the start: an operator may have removed the key, or chosen the token.
   private func warnOfLostKeys() {
     let pki: String = options.directory + "/pki"
-    if Disk.exists(options.directory + "/kubeconfig"), !Disk.exists(pki + "/sa.key"),
+    // A kubeconfig that the user had in the directory is no sign of an earlier start.
+    let isUsers: Bool = (try? OwnFiles(in: options.directory))?.has("kubeconfig") == false
+    let hasStarted: Bool = Disk.exists(options.directory + "/kubeconfig") && (!isUsers || Disk.exists(pki + "/ca.crt"))
+    if hasStarted, !Disk.exists(pki + "/sa.key"),
       !options.overrides("--service-account-signing-key-file", of: "apiserver")
     {
       say(

@@ -25,8 +25,8 @@ struct DownCommand: AsyncParsableCommand {
   @Flag(
     name: [.short, .long],
     help: ArgumentHelp(
-      "With --purge: don't ask for confirmation. If the machine runs a rehearsal, also erase the real "
-        + "cluster's data that is on this machine."))
+      "With --purge: don't ask for confirmation. Without a terminal, the command never asks. If the machine runs a "
+        + "rehearsal, also erase the real cluster's data that is on this machine."))
   var yes: Bool = false
 
   func run() async throws {
@@ -50,6 +50,7 @@ struct DownCommand: AsyncParsableCommand {
     if !shared.isEmpty {
       say("Martlet may have written to \(shared.joined(separator: ", ")); look there for the cluster's keys and data")
     }
+    for copy in files.copies { say("to get your own \(copy.original) back, replace it with \(copy.name)") }
     for folder in elsewhere { say("the volumes in \(folder) are kept; remove that folder to erase them") }
     if hasPeers {
       say(

@@ -29,6 +29,7 @@ struct PurgeTests {
     #expect(files.sharedNames == ["kubeconfig", "snapshots"])
     #expect(try files.purge().sorted() == ["kubeconfig", "kubeconfig.before-martlet", "prod.kubeconfig", "snapshots"])
     #expect(try Disk.read(folder.path + "/kubeconfig.before-martlet") == Array("mine".utf8))
+    #expect(files.copies.map { [$0.name, $0.original] } == [["kubeconfig.before-martlet", "kubeconfig"]])
   }
 
   @Test(arguments: [true, false]) func theUsersFilesInANodeFolderAreNeverDeleted(purges: Bool) throws {

@@ -111,6 +111,16 @@ class NamesOfMembers(Case):
         a.wait_for_verdict(f"The store has no leader, and no answer from m2 at {m2.address}")
 
 
+class LeavingAfterRemoval(Case):
+    def test_a_removed_worker_says_that_its_node_is_gone(self) -> None:
+        first, worker = self.cluster.found(self.cluster.install("a")), self.cluster.install("w")
+        self.cluster.join_worker(worker)
+        self.assertIn("deleted node w", first.martlet("remove", "w", "--data-dir", first.data).output)
+        findings = worker.martlet("doctor", "nodes", "--json", "--data-dir", worker.data, check=False).output
+        self.assertIn("NodeNotRegistered", findings)
+        self.assertIn("node w had already been deleted", worker.martlet("leave", "--data-dir", worker.data).output)
+
+
 class RemovalByMistake(Case):
     def test_ctrl_c_saves_a_running_machine_that_has_no_node(self) -> None:
         a, b = self.cluster.control_plane = [self.cluster.install(name) for name in "ab"]
@@ -119,7 +129,7 @@ class RemovalByMistake(Case):
         members = [member["name"] for member in a.store_members()]
         self.assertIn("b", members)
         # `script` gives the command a terminal, and passes the interruption on as a key press.
-        typist = "(until grep -qs Ctrl-C screen; do sleep 0.1; done; printf '\\003')"
+        typist = "(timeout 30 sh -c 'until grep -qs Ctrl-C screen; do sleep 0.1; done' && printf '\\003')"
         outcome = a.machine.run(["sh", "-c", f"{typist} | script -qfec 'martlet remove b --data-dir {a.data}' screen"], check=False)
         self.assertIn("The store member of b is running", outcome.output)
         self.assertEqual(outcome.status, 128 + signal.SIGINT)

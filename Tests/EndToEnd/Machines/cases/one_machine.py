@@ -1,6 +1,7 @@
 """A cluster of one machine: what it serves, how it grows, and how it ends."""
 
 import re
+import shutil
 import signal
 from typing import Callable, ClassVar
 
@@ -202,9 +203,28 @@ class Stopping(Case):
 
         self.check(end)
 
+    def test_a_first_start_keeps_the_users_kubeconfig_and_misses_no_key(self) -> None:
+        self.host.martlet("down", "--purge", "--data-dir", self.host.data, check=False)
+        self.addCleanup(shutil.rmtree, self.host.data)
+        self.addCleanup(self.host.martlet, "down", "--data-dir", self.host.data, check=False)
+        self.host.data.mkdir(exist_ok=True)
+        self.host.kubeconfig.write_text("mine")
+
+        def warns() -> bool:
+            self.host.up("--no-node")
+            return "pki/sa.key is missing" in self.host.service.text
+
+        self.assertFalse(warns())
+        self.assertEqual((self.host.data / "kubeconfig.before-martlet").read_text(), "mine")
+        self.down()
+        (self.host.data / "pki/sa.key").unlink()
+        self.assertTrue(warns())
+        said = self.host.martlet("down", "--purge", "--data-dir", self.host.data).output
+        self.assertIn("replace it with kubeconfig.before-martlet", said)
+
     def test_purge_leaves_the_users_own_files(self) -> None:
         self.host.martlet("down", "--purge", "--data-dir", self.host.data, check=False)
-        earlier = ["images/staging/cat.png", "logs/app.log", "node/pods/web/pod.yaml", "run/script", "prod.kubeconfig"]
+        earlier = ["images/cat.png", "images/staging/cat.png", "logs/app.log", "node/pods/web/pod.yaml", "run/script", "prod.kubeconfig"]
         later = ["staging.kubeconfig", "node-x.kubeconfig", "volumes/notes"]
 
         def write(names: list[str]) -> None:
@@ -218,6 +238,6 @@ class Stopping(Case):
         said = self.host.martlet("down", "--purge", "--data-dir", self.host.data).output
         for name in earlier + later:
             self.assertEqual((self.host.data / name).read_text(), name)
-        tops = sorted(name.split("/")[0] for name in earlier + later)
+        tops = sorted({name.split("/")[0] for name in earlier + later})
         self.assertEqual(sorted(path.name for path in self.host.data.iterdir()), tops)
         self.assertIn(", ".join(tops), said)
