@@ -17,4 +17,11 @@ import Testing
       _ = try world.run()
     }
   }
+
+  @Test func aCommitBetweenTwoUnpublishedMembershipsCountsByTheEarlierOne() throws {
+    var options = Scenario.replacedLeaders.options
+    options.memberCount = 5
+    var world = SimulatedWorld(seed: 1, options: options)
+    #expect(try world.run().membershipChanges >= 2)
+  }
 }

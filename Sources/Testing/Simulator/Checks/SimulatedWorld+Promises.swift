@@ -109,12 +109,7 @@ extension SimulatedWorld {
     guard status.term == last.term, status.term == leadership.term,
       options.checksEveryPromise || random.oneIn(16 * options.sparseness)
     else { return }
-    // The leader may have begun a change since it was last looked at.
-    for case let running? in members.map(\.running)
-    where running.status.role == .leader && running.status.term == status.term {
-      leadership.note(running.core.takeMembership(), in: status.term)
-    }
-    // A quorum of one of them is enough.
+    // A quorum of the leader's current or previous membership is enough.
     let memberships = leadership.memberships
     var holders: Set<NodeID> = []
     for position in members.indices where memberships.contains(where: { $0.isVoter(members[position].id) }) {

@@ -150,6 +150,8 @@ extension SimulatedWorld {
       case .changeLogins, .warn: break
       }
     }
+    // A leader publishes nothing when it appends a membership, and it may append the next as soon as that commits.
+    if running.status.role == .leader { leadership.note(running.core.takeMembership(), in: running.status.term) }
     let wakeAt =
       next.hasMaintenance
       ? now.advanced(byNanoseconds: 1)
