@@ -2,6 +2,7 @@ import ArgumentParser
 import Simulator
 
 extension Scenario: ExpressibleByArgument {}
+extension OperatorDay.Action: ExpressibleByArgument {}
 
 /// `martlet-sim`: the store's shipped cores under every fault that they must survive.
 @main
@@ -66,6 +67,9 @@ struct MartletSim: ParsableCommand {
   @Flag(help: "Run only each seed's day of an operator, who copies, wipes, salvages and restores members.")
   var days: Bool = false
 
+  @Option(help: ArgumentHelp("With --days: let the operator mostly take this action.", valueName: "action"))
+  var favour: OperatorDay.Action?
+
   // Debug builds of earlier releases had these two flags.
   @Option(help: .hidden) var plant: String?
   @Flag(help: .hidden) var general: Bool = false
@@ -76,6 +80,7 @@ struct MartletSim: ParsableCommand {
       throw ValidationError("bugs are planted in a copy of the source: Scripts/find-bugs/planted-bugs \(arguments)")
     }
     if days, scenario != nil || hours != nil { throw ValidationError("--days takes no --scenario or --hours") }
+    if favour != nil, !days { throw ValidationError("--favour needs --days") }
     if let members, !(1...7).contains(members) {
       throw ValidationError("--members must be 1 to 7")
     }
@@ -98,6 +103,7 @@ struct MartletSim: ParsableCommand {
     let ownMembers: Int? = members ?? scenario?.options.memberCount
     if trace { options.trace = { print($0) } }
     let scenarioFlag: String = scenario.map { "--scenario \($0.rawValue) " } ?? ""
+    let daysFlags: String = "--days " + (favour.map { "--favour \($0.rawValue) " } ?? "")
     var series = Series(first: seed ?? first)
     while !isOver(series) {
       let seed = series.next
@@ -105,13 +111,13 @@ struct MartletSim: ParsableCommand {
       var world = SimulatedWorld(seed: seed, options: options)
       do {
         if !days { series.total.add(try world.run()) }
-        if scenario == nil { series.count(try OperatorDay(seed: seed, trace: options.trace).run()) }
+        if scenario == nil { series.count(try OperatorDay(seed: seed, trace: options.trace).run(favouring: favour)) }
       } catch {
         series.failures.append(seed)
         print("seed \(seed): \(error)")
         print(
           "  replay: martlet-sim --seed \(seed) --seconds \(options.faultyTime.components.seconds) "
-            + "--sparseness \(sparseness) " + (days ? "--days " : scenarioFlag)
+            + "--sparseness \(sparseness) " + (days ? daysFlags : scenarioFlag)
             + (bursts.map { "--bursts \($0) " } ?? "") + (clients.map { "--clients \($0) " } ?? "")
             + "--members \(options.memberCount) --trace")
       }

@@ -14,7 +14,9 @@ import Verification
 
 extension SimulatedWorld {
   mutating func checkContradictedMember() throws {
-    guard report.seed % 4 == 2, let position: Int = drawDispensableFollower() else { return }
+    guard options.alwaysContradicts || report.seed % 4 == 2, let position: Int = drawDispensableFollower() else {
+      return
+    }
     let longest: LogIndex = present.compactMap { members[$0].running?.core.lastEntry.index }.max() ?? .zero
     for member in present { keepDown(member) }
     let disk: SimulatedDisk = try diskWithLostEntries(of: position, through: longest + 1 + random.below(8))

@@ -26,7 +26,7 @@ extension SimulatedWorld {
 
   mutating func serveUnderLastingFaults() throws {
     isHealed = true
-    let isStar: Bool = random.oneIn(options.memberCount >= 5 ? 2 : 16)
+    let isStar: Bool = options.endsInLeaderlessStar || random.oneIn(options.memberCount >= 5 ? 2 : 16)
     // A majority can only be chosen once the membership has settled.
     if isStar || report.membershipChanges > 0 || !administrator.isIdle {
       try heal()
@@ -40,20 +40,27 @@ extension SimulatedWorld {
     // Raft can elect a hub only if its log is as long as its voters'.
     let ends: [LogIndex] = voters.map { members[$0].running?.core.lastEntry.index ?? .zero }
     let hubs: [Int] = zip(voters, ends).filter { $1 == ends.max() }.map(\.0)
-    let hub: Int = hubs[Int(random.below(UInt64(hubs.count)))]
+    // A leader that is killed may lose entries that its followers have, so it can't be the hub of a leaderless star.
+    let leaderlessHub: Int? = options.endsInLeaderlessStar ? hubs.first { $0 != leader } : nil
+    let hub: Int = leaderlessHub ?? hubs[Int(random.below(UInt64(hubs.count)))]
     let all: [Int] = present
     let damaged: [Int] = all.filter { members[$0].isDamaged }
     try begin(
       isStar
         ? LastingFaults(hub: hub, of: voters, &random)
-        : LastingFaults(majorityOf: voters, without: damaged, among: all, &random))
+        : LastingFaults(majorityOf: voters, without: damaged, among: all, &random),
+      isStar: isStar)
+    // A leader that lives on would make the hub's log the longest, and the election would have no tie.
+    if leaderlessHub != nil, let leader { kill(leader) }
     for _ in 0..<Self.rounds.count { try awaitProgress() }
     (lasting, awaited) = (nil, nil)
   }
 
-  private mutating func begin(_ drawn: LastingFaults) throws {
+  private mutating func begin(_ drawn: LastingFaults, isStar: Bool) throws {
     var faults: LastingFaults = drawn
-    let tearsWrites: Bool = faults.majority.count < present.count && options.hasFaults && random.oneIn(4)
+    // A star's hub that loses unsynced entries in a crash has a shorter log than its voters, and can't be elected.
+    let mayCrash: Bool = faults.majority.count < present.count && !isStar
+    let tearsWrites: Bool = mayCrash && options.hasFaults && random.oneIn(4)
     if tearsWrites, random.oneIn(2) { faults.powerOffOthers(among: present) }
     faults.fitSlowDisk(toWindowOf: swarm.bounds.raft)
     faults.cuts += blocked.sorted { $0.key < $1.key }.flatMap(\.value)
@@ -64,7 +71,7 @@ extension SimulatedWorld {
     restartMembersWithRottenValues()
     for member in faults.majority { try heal(member) }
     // A member must get ready under these faults too.
-    if faults.majority.count < present.count, random.oneIn(4) { kill(faults.majority[0]) }
+    if mayCrash, random.oneIn(4) { kill(faults.majority[0]) }
     if tearsWrites { tearWrites(among: faults.majority) }
   }
 
@@ -79,7 +86,10 @@ extension SimulatedWorld {
     isHurried = true
     let deadline: Instant = now.advanced(by: options.settleTime * 2)
     while let missing = missingProgress {
-      guard now < deadline else { throw Violation("no progress: \(missing), with \(lasting)", now) }
+      guard now < deadline else {
+        let ends: [UInt64] = lasting.majority.map { members[$0].running?.core.lastEntry.index.rawValue ?? 0 }
+        throw Violation("no progress: \(missing), with logs that end at \(ends), \(lasting)", now)
+      }
       try advance(under: lasting)
     }
     isHurried = false

@@ -7,7 +7,7 @@ import SimulatedStorage
 // The operator's actions. Each begins with a sound cluster, and leaves in `production` the members that should go on.
 
 extension OperatorDay {
-  public enum Action: CaseIterable, Sendable {
+  public enum Action: String, CaseIterable, Sendable {
     case restart
     /// A member moves to another address. Its old machine may start again.
     case readdress

@@ -44,14 +44,17 @@ public final class OperatorDay {
     snapshotCount = seed.isMultiple(of: 2) ? 10 : nil
   }
 
-  /// - Returns: the actions that were drawn.
+  /// - Parameter favourite: an action that is drawn seven times in eight, so that its rare cases come sooner.
+  /// - Returns: the actions that were performed.
   /// - Throws: `Violation`.
   @discardableResult
-  public func run() throws -> [Action] {
+  public func run(favouring favourite: Action? = nil) throws -> [Action] {
     try found()
     var drawn: [Action] = []
     while drawn.count < Self.actionCount {
-      let action: Action = Action.allCases[Int(random.below(UInt64(Action.allCases.count)))]
+      let action: Action =
+        favourite.flatMap { random.oneIn(8) ? nil : $0 }
+        ?? Action.allCases[Int(random.below(UInt64(Action.allCases.count)))]
       note("the operator draws \(action)")
       if try perform(action) { drawn.append(action) }
       try mend()

@@ -24,6 +24,8 @@ public enum Scenario: String, CaseIterable, Sendable {
   case succession
   /// Two candidates run in one term, and a voter restarts between their requests.
   case competingCandidates = "competing-candidates"
+  /// The voters reach only one hub, and must elect it although its log is no longer than theirs.
+  case star
   case leaderChanges = "leader-changes"
   /// Leaders change while the clocks run steadily, so that the leases' deadlines can be checked.
   case leasesAtFailover = "leases-at-failover"
@@ -39,6 +41,8 @@ public enum Scenario: String, CaseIterable, Sendable {
   case laggingMember = "lagging-member"
   /// Snapshots are rare, so that a returning member catches up from the log.
   case longLogs = "long-logs"
+  /// Like `longLogs`, and a member returns with committed entries that its cluster has lost.
+  case contradictedMember = "contradicted-member"
   /// Log segments of several blocks are reused, so that some blocks keep their earlier contents.
   case reusedSegments = "reused-segments"
   case rotAndCrashes = "rot-and-crashes"
@@ -68,8 +72,13 @@ public enum Scenario: String, CaseIterable, Sendable {
     func adjust(_ change: @escaping @Sendable (inout Swarm) -> Void) { options.adjustSwarm = change }
     switch self {
     case .plain: break
-    case .longLogs:
+    case .star:
+      options.memberCount = 5
+      options.faultyTime = .seconds(2)
+      options.endsInLeaderlessStar = true
+    case .longLogs, .contradictedMember:
       options.faultyTime = .seconds(5)
+      options.alwaysContradicts = self == .contradictedMember
       adjust { ($0.bounds.snapshotCount, $0.bounds.quotaBytes) = (400, nil) }
     case .aimedCrashes: adjust { $0.aimedCrashOneIn = 4 }
     case .replacedLeaders:

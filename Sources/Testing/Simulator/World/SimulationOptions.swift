@@ -29,6 +29,10 @@ public struct SimulationOptions: Sendable {
   public var archives: Bool?
   /// Faults that happen whatever the seed draws; see ``Scenario``.
   var required: [Swarm.Fault] = []
+  /// Whether every seed, and not one in four, has a member return with entries that its cluster has lost.
+  var alwaysContradicts: Bool = false
+  /// Whether the lasting fault is always a star whose hub has a low id, and whose leader is killed at its start.
+  var endsInLeaderlessStar: Bool = false
   var adjustSwarm: (@Sendable (inout Swarm) -> Void)?
   /// Told of everything that happens, a line each.
   public var trace: (@Sendable (String) -> Void)?
