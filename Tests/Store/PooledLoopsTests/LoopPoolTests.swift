@@ -34,6 +34,8 @@ import Testing
           round &+= 1
           for remote in remotes { #expect(remote.send([round]) == 1) }
           for remote in remotes { try await until { remote.receive() == [round] } }
+          // Without a pause, the rounds themselves are enough load for two threads in a sanitized build.
+          try await Task.sleep(for: .milliseconds(10))
         } while !isRight(try await threads(of: pool).count)
       }
       try await exchange { $0 == 1 }
