@@ -566,7 +566,7 @@ def check_lost_node():
               "--proxy-mode", "userspace")
     outside.ip("link set lo up")
     near, far = ({"addresses": [pod.address], "nodeName": pod.node.name} for pod in [misc, scan])
-    tcp = service("pair", None, 80, type="NodePort", more={"nodePort": 30090})
+    tcp = service("pair", None, 80, type="NodePort", more={"nodePort": 30081})
     udp = service("datagrams", None, 80, more={"protocol": "UDP"})
     nameless, alone = service("nameless", None, 80), service("alone", None, 80)
     add_slice("pair", [near, far], 9100)
@@ -602,8 +602,8 @@ def check_lost_node():
     def reach(server, *way):
         return until(f"{way[1:]} leads to {server.name}", lambda: who(made := dial(*way)) == server.name and made)
 
-    ways = [(web, tcp, 80), (n1, tcp, 80), (outside, n1.address, 30090), (outside, outside.address, 30090)]
-    ways += [(misc, tcp, 80), (n1, n1.address if V6 else "127.0.0.1", 30090)]
+    ways = [(web, tcp, 80), (n1, tcp, 80), (outside, n1.address, 30081), (outside, outside.address, 30081)]
+    ways += [(misc, tcp, 80), (n1, n1.address if V6 else "127.0.0.1", 30081)]
     hanging = [reach(scan, *way) for way in ways * 2] + [reach(n2, web, nameless, 80)]
     spared = [reach(misc, *way) for way in ways] + [reach(scan, web, alone, 80)]
     flow = reach(scan, web, udp, 80, "udp")

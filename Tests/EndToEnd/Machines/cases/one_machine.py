@@ -125,7 +125,7 @@ class Running(Case):
         self.host.kubectl("cordon", "solo")
         shop.make_namespace(self.host.api, "further")
         service = shop.service("ledger", "further", "ledger", images.PORT, type="NodePort")
-        service["spec"]["ports"][0]["nodePort"] = port = LEDGER_PORT + 10
+        service["spec"]["ports"][0]["nodePort"] = port = LEDGER_PORT + 4
         self.host.api.apply(shop.ledger("further"), service)
         self.assertEqual(ask(self.host.address, port, "first"), ["first"])
         volume = self.host.api.get("PersistentVolumeClaim", "data-ledger-0", "further")["spec"]["volumeName"]
