@@ -90,7 +90,9 @@ public struct OwnFiles {
     let isWorker: Bool = (try? MachineState(directory: directory))?.firstNode?.folder == ""
     let used: Set<String> = Self.clusterNames.union(Self.machineNames).union(isWorker ? Self.nodeNames : [])
     return foreign.filter { name in
-      (used.contains(name) || Self.isNumbered(name)) && Disk.exists("\(directory)/\(name)")
+      // After a purge, a first start copies the former cluster's kubeconfig, because the purge has kept that file.
+      let isLaterCopy: Bool = name.contains(Self.copySuffix + "~")
+      return (used.contains(name) || Self.isNumbered(name) || isLaterCopy) && Disk.exists("\(directory)/\(name)")
     }.sorted()
   }
 

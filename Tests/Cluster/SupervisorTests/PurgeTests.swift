@@ -30,6 +30,11 @@ struct PurgeTests {
     #expect(try files.purge().sorted() == ["kubeconfig", "kubeconfig.before-martlet", "prod.kubeconfig", "snapshots"])
     #expect(try Disk.read(folder.path + "/kubeconfig.before-martlet") == Array("mine".utf8))
     #expect(files.copies.map { [$0.name, $0.original] } == [["kubeconfig.before-martlet", "kubeconfig"]])
+
+    try OwnFiles.noteForeign(in: folder.path)
+    let later = try OwnFiles(in: folder.path)
+    #expect(later.sharedNames == ["kubeconfig", "kubeconfig.before-martlet~", "snapshots"])
+    #expect(later.copies.map(\.name) == ["kubeconfig.before-martlet"])
   }
 
   @Test(arguments: [true, false]) func theUsersFilesInANodeFolderAreNeverDeleted(purges: Bool) throws {

@@ -20,10 +20,10 @@ import Testing
   @Test func `a purge names the volumes that it has kept`() throws {
     let volumes: String = folder.path + "/node/volumes"
     try FileManager.default.createDirectory(atPath: volumes, withIntermediateDirectories: true)
-    #expect(!DownCommand.explanation(ofFilesLeftIn: folder.path).contains("volumes' data"))
+    #expect(!PurgeReport.explanation(ofFilesLeftIn: folder.path).contains("volumes' data"))
     try FileManager.default.createDirectory(atPath: volumes + "/pvc-1", withIntermediateDirectories: true)
     #expect(
-      DownCommand.explanation(ofFilesLeftIn: folder.path)
+      PurgeReport.explanation(ofFilesLeftIn: folder.path)
         == "kept the folders that existed before Martlet's first start, and with them the volumes' data in \(volumes)")
   }
 
@@ -33,7 +33,7 @@ import Testing
     if predates {
       try #"["node"]"#.write(toFile: folder.path + "/.martlet-foreign", atomically: false, encoding: .utf8)
     }
-    let text = try DownCommand.losses(in: folder.path, hasPeers: false).joined(separator: "\n")
+    let text = try PurgeReport.losses(in: folder.path, hasPeers: false).joined(separator: "\n")
     #expect(text.contains("the data of 1 volume (") == !predates)
     #expect(text.hasSuffix("keys and data that are in it now: node") == predates)
   }
