@@ -4,7 +4,7 @@ import Logging
 import Primitives
 
 /// Where a member's log goes: `--log-outputs`, and how its file is rotated.
-struct StoreLogOutputs: Sendable {
+package struct StoreLogOutputs: Sendable {
   private enum Output: Equatable {
     case standardError
     case standardOutput
@@ -20,6 +20,9 @@ struct StoreLogOutputs: Sendable {
     "default": .standardError, "stderr": .standardError, "/dev/stderr": .standardError,
     "systemd/journal": .standardError, "stdout": .standardOutput, "/dev/stdout": .standardOutput,
   ]
+
+  /// The values of `--log-outputs` that name no file.
+  package static var streamNames: [String] { Array(names.keys) }
 
   init(_ flags: StoreOperationFlags) throws {
     // A list may be enclosed in brackets, as in the configuration file.

@@ -251,6 +251,8 @@ import Testing
     #expect(refusals(policy, log + root + "/file/log", "store.wal-dir=\(root)/file", in: data).count == 2)
     #expect(refusals(policy, log + root, log + root + "/new/log", "store.wal-dir=\(root)/wal", in: data) == [])
     #expect(refusals("store.log-outputs=/dev/stderr,\(root)/log,file://\(data)/logs/more", in: data) == [])
+    #expect(refusals(policy, log + ".", "store.log-outputs=no-such-folder/log", in: data).count == 2)
+    #expect(refusals(policy, log + "-", "store.log-outputs=systemd/journal", in: data) == [])
     #expect(try FileManager.default.contentsOfDirectory(atPath: root) == ["file"])
     // A machine that has run may start without its member.
     try "{}".write(toFile: root + "/machine.json", atomically: false, encoding: .utf8)

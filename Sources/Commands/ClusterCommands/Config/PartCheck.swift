@@ -84,7 +84,7 @@ struct PartCheck {
     return DataDirectory.resolved(flag.value).hasPrefix(DataDirectory.resolved(directory) + "/")
   }
 
-  /// Why the part couldn't write a log that the flag names by an absolute path. Creates nothing.
+  /// Why the part couldn't write a log that the flag names. Creates nothing.
   private func unwritablePath(of flag: PartFlag) -> String? {
     guard let directory, !isDispensable else { return nil }
     let isList: Bool = flag.name == "log-outputs"
@@ -95,8 +95,10 @@ struct PartCheck {
       } : [flag.value]
     let data: String = DataDirectory.resolved(directory) + "/"
     func parent(_ path: String) -> String { "/" + path.split(separator: "/").dropLast().joined(separator: "/") }
-    // A path such as /dev/stdout means another file to the part.
-    for given in paths where given.hasPrefix("/") && !given.hasPrefix("/dev/") && !given.hasPrefix("/proc/") {
+    let streams: [String] = isList ? StoreLogOutputs.streamNames : flag.name == "wal-dir" ? [] : ["-"]
+    for given in paths where !given.isEmpty && !streams.contains(given) {
+      // A path such as /dev/stdout means another file to the part.
+      if given.hasPrefix("/dev/") || given.hasPrefix("/proc/") { continue }
       let path: String = DataDirectory.resolved(given)
       var nearest: String = path
       while nearest != "/", !Disk.exists(nearest), Disk.target(ofLink: nearest) == nil { nearest = parent(nearest) }
