@@ -37,6 +37,9 @@ public struct MachineState: Codable, Equatable, Sendable {
     /// and the `ID=URL` of those that did.
     public var movedPeers: [String]?
     public var peerHints: [String]?
+    /// Set from a stop that the member's removal has caused until the next start, so that `martlet status` can say why
+    /// nothing runs.
+    public var wasRemoved: Bool?
 
     public init(
       members: [String], initialCluster: String? = nil, memberID: UInt64? = nil, peerURL: String? = nil,

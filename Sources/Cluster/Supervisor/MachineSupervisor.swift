@@ -42,6 +42,8 @@ public final class MachineSupervisor {
       // A join command that has found the machine's cluster replaced goes on to join the replacement.
       if cause == .stoodDown, isFirstRun, !hasStarted, options.join?.certificateKey != nil { request = options.join }
       isFirstRun = false
+      // The log names the removal too, so a full disk costs only a line of `martlet status`.
+      if cause == .removed { try? MachineState.update(in: options.directory) { $0.store?.wasRemoved = true } }
       let action = plan.stopped(cause)
       if action == .startAgain { continue }
       if action == .tearDown {
@@ -166,6 +168,7 @@ public final class MachineSupervisor {
     if let refusal = history.refusal(in: options.directory) { throw StoodDown(refusal: refusal) }
     try SupervisorPlan.checkStart(state)
     try CopyMark.check(in: options.directory)
+    state.store?.wasRemoved = nil
     if state.workerOf == nil { warnOfLostKeys() }
     let lastVirtualIP: IPAddress? = state.network?.virtualIP
     settleVirtualIPFlag(&state)

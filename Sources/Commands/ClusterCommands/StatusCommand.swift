@@ -6,6 +6,7 @@ import KubeClient
 import KubeSchema
 import Machines
 import Primitives
+import Supervisor
 
 /// `martlet status`: the cluster's verdict on one screen.
 struct StatusCommand: AsyncParsableCommand {
@@ -115,7 +116,9 @@ struct StatusCommand: AsyncParsableCommand {
   /// The API server starts only once the store has a leader, as after a power cut.
   private static func headlines(ofStoreIn directory: String) async -> [String] {
     guard (try? DataDirectory.checkStoreRuns(directory)) != nil else {
+      let wasRemoved: Bool = (try? MachineState(directory: directory))?.store?.wasRemoved == true
       return ["No cluster is running in \(directory)"]
+        + (wasRemoved ? ["This machine was removed from the cluster. \(MachineRemoved.hint)"] : [])
     }
     guard let store = await StoreMembership.leaderlessReport(directory: directory) else { return [] }
     let absent: String = store.silent.isEmpty ? "" : ", and no answer from " + store.silent.joined(separator: ", ")

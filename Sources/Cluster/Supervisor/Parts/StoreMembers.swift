@@ -186,6 +186,6 @@ final class StoreMembers: Part {
 }
 
 /// The store has removed this machine's member.
-struct MachineRemoved: Error {
-  static let hint: String = "To add it again, run 'martlet leave' and then a new join command; volumes are kept"
+public struct MachineRemoved: Error {
+  public static let hint: String = "To add it again, run 'martlet leave' and then a new join command; volumes are kept"
 }

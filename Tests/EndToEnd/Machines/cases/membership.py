@@ -121,6 +121,17 @@ class LeavingAfterRemoval(Case):
         self.assertIn("node w had already been deleted", worker.martlet("leave", "--data-dir", worker.data).output)
 
 
+class StatusAfterRemoval(Case):
+    def test_a_removed_control_plane_machine_says_why_it_has_stopped(self) -> None:
+        a, b = self.cluster.control_plane = [self.cluster.install(name) for name in "ab"]
+        a.up("--no-node")
+        joined = b.launch([*a.join_command("--control-plane"), "--no-node"])
+        joined.wait_for_text(CLUSTER_READY)
+        a.martlet("remove", "b", "--yes", "--data-dir", a.data)
+        joined.wait_for_text("this machine was removed from the cluster")
+        self.assertIn("This machine was removed", b.martlet("status", "--data-dir", b.data, check=False).output)
+
+
 class RemovalByMistake(Case):
     def test_ctrl_c_saves_a_running_machine_that_has_no_node(self) -> None:
         a, b = self.cluster.control_plane = [self.cluster.install(name) for name in "ab"]
