@@ -79,6 +79,7 @@ extension ClusterShape {
       "apiserver", "--etcd-servers", endpoints, "--data-dir", apiServerDirectory(index),
       "--secure-port", "\(apiPorts[index])", "--service-cluster-ip-range", network.services.flagValue,
       "--follow-cluster-access", "--history-file", "\(directory)/\(HistoryRecord.fileName)",
+      "--reserved-node-ports", reservedPortList,
     ]
     if !options.flags.openStore, options.foreignStore == nil { arguments.append("--etcd-verify-listener") }
     if let peerURL { arguments += ["--own-store-member", peerURL] }
@@ -114,8 +115,7 @@ extension ClusterShape {
       "--cluster-signing-cert-file", directory + "/pki/ca.crt", "--cluster-signing-key-file", directory + "/pki/ca.key",
       "--allocate-node-cidrs", "--cluster-cidr", network.pods.flagValue,
       "--service-cluster-ip-range", network.services.flagValue,
-      "--load-balancer-reserved-ports", LoadBalancerSettings().reservedPortList + "," + Self.list(ownPorts),
-      "--add-on-objects", addOnObjects,
+      "--load-balancer-reserved-ports", reservedPortList, "--add-on-objects", addOnObjects,
     ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
   }
 
@@ -166,6 +166,9 @@ extension ClusterShape {
   private var ownPorts: [Int] {
     members.flatMap { [$0.clientPort, $0.peerPort] } + apiPorts + [kubeletPort] + configuredPorts
   }
+
+  /// The usual ports of all machines, and this machine's own, as the value of a flag.
+  private var reservedPortList: String { LoadBalancerSettings().reservedPortList + "," + Self.list(ownPorts) }
 
   /// A node in a namespace has none of the machine's ports.
   func reservedPorts(of node: Node) -> [Int] { node.slot == nil ? ownPorts : [kubeletPort] + configuredPorts }

@@ -106,6 +106,9 @@ struct APIServerCommand: AsyncParsableCommand {
   @Option(help: "Port range for NodePort Services.")
   var serviceNodePortRange = "30000-32767"
 
+  @Option(help: "Ports that the API server never assigns to a Service automatically, such as 32379,32380.")
+  var reservedNodePorts: String = ""
+
   @Option(
     help: ArgumentHelp(
       "With 'lease', the API server adds its address to the endpoints of the Service 'kubernetes'. With "
@@ -257,6 +260,9 @@ struct APIServerCommand: AsyncParsableCommand {
         "--service-node-port-range '\(serviceNodePortRange)' is not a range such as 30000-32767")
     }
     configuration.servicePorts = ports[0]...ports[1]
+    // A Service holds a node port for all protocols, so only the number counts.
+    let reserved: Set<String> = try PortList.parse(reservedNodePorts, flag: "--reserved-node-ports")
+    configuration.reservedServicePorts = Set(reserved.compactMap { Int64($0.prefix(while: \.isNumber)) })
     guard ["lease", "none"].contains(endpointReconcilerType) else {
       throw UsageFailure("--endpoint-reconciler-type must be lease or none")
     }

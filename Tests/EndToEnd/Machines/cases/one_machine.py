@@ -7,7 +7,7 @@ from typing import Callable, ClassVar
 
 import images
 import shop
-from api import manifest
+from api import APIError, manifest
 from cluster import Host, ready_nodes
 from harness import wait_until
 
@@ -160,6 +160,19 @@ class Running(Case):
         self.assertFalse(self.host.data.exists())
         # That one is crun's own folder, which other users of crun share.
         self.assertEqual(files(self.host.machine) - self.fresh_files - {"/run/crun"}, set())
+
+
+class NodePorts(Case):
+    @quick
+    def test_no_service_is_assigned_a_port_of_the_store(self) -> None:
+        host = self.cluster.install("solo")
+        host.up("--no-node", "--extra-config=apiserver.service-node-port-range=32378-32381")
+        for name in "ab":
+            host.api.apply(shop.service(name, "default", name, 80, type="NodePort"))
+        ports = [host.api.get("Service", name, "default")["spec"]["ports"][0]["nodePort"] for name in "ab"]
+        self.assertCountEqual(ports, [32378, 32381])
+        with self.assertRaisesRegex(APIError, "range is full"):
+            host.api.apply(shop.service("c", "default", "c", 80, type="NodePort"))
 
 
 class Stopping(Case):

@@ -57,6 +57,8 @@ public final class KubeAPIServer: Sendable {
     public var serviceRange = "10.96.0.0/12"
     /// The ports of nodes that services may take.
     public var servicePorts: ClosedRange<Int64> = 30_000...32_767
+    /// The ports that the server never assigns by itself, because the machines use them.
+    public var reservedServicePorts: Set<Int64> = []
     /// A file of bearer tokens.
     public var tokenFile: String?
     /// Files in PEM: the certificate that the port shows, and its key. Nil: the server makes them.
@@ -231,7 +233,8 @@ public final class KubeAPIServer: Sendable {
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
       scheme: scheme, store: store, cache: cache, roles: roles,
-      allocation: ServiceAllocation(ranges: serviceRanges, ports: configuration.servicePorts),
+      allocation: ServiceAllocation(
+        ranges: serviceRanges, ports: configuration.servicePorts, reservedPorts: configuration.reservedServicePorts),
       tolerations: Admission.Tolerations(
         notReadySeconds: configuration.notReadyTolerationSeconds,
         unreachableSeconds: configuration.unreachableTolerationSeconds),

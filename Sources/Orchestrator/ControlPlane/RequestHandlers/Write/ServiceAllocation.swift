@@ -30,10 +30,13 @@ package struct ServiceAllocation: Sendable {
   /// What API servers are started with: one for each family, the primary first. ServiceCIDRs add more.
   let ranges: [CIDR]
   let ports: ClosedRange<Int64>
+  /// The keys of the ports that a Service gets only by asking for them, because the nodes may not serve them.
+  private let reservedKeys: [String]
 
-  package init(ranges: [CIDR], ports: ClosedRange<Int64>) {
+  package init(ranges: [CIDR], ports: ClosedRange<Int64>, reservedPorts: Set<Int64> = []) {
     self.ranges = ranges
     self.ports = ports
+    reservedKeys = reservedPorts.map { Self.portPrefix + "\($0)" }
   }
 
   package static let addressPrefix = "/registry/ipaddresses/"
@@ -216,7 +219,7 @@ package struct ServiceAllocation: Sendable {
       }
       requested[key] = .invalid(path, .integer(number), "provided port is already allocated")
     }
-    var used: Set<String> = taken.union(ServiceView(service).nodePorts.map { Self.portPrefix + "\($0)" })
+    var used: Set<String> = taken.union(reservedKeys + ServiceView(service).nodePorts.map { Self.portPrefix + "\($0)" })
     func free() throws(StatusError) -> Int64 {
       let count: UInt64 = UInt64(ports.count)
       let band: UInt64 = Self.staticBand(of: count, part: 32, most: 128)

@@ -29,6 +29,22 @@ struct ServiceRangeTests {
     #expect(pools(deleted, more, own) == ["10.0.0.0/24", "10.1.0.0/24"])
   }
 
+  @Test func `a Service gets a reserved node port only by asking for it`() throws {
+    let allocation = ServiceAllocation(
+      ranges: [try #require(CIDR("10.0.0.0/24"))], ports: 32_378...32_380, reservedPorts: [32_379, 32_380])
+    var random = RandomSource(seed: 1)
+    func port(wish: Value = .null, taken: Set<String> = []) throws(StatusError) -> Value {
+      var made = service("web", ["type": "NodePort"])
+      made["spec"]["ports"] = [["port": 80, "nodePort": wish]]
+      _ = try allocation.assign(&made, from: .null, taken: taken, random: &random)
+      return made["spec"]["ports"][0]["nodePort"]
+    }
+    for _ in 0..<20 { #expect(try port() == 32_378) }
+    let full = #expect(throws: StatusError.self) { try port(taken: [ServiceAllocation.portPrefix + "32378"]) }
+    #expect(full?.message.contains("range is full") == true)
+    #expect(try port(wish: 32_379) == 32_379)
+  }
+
   @Test func `a deleted ServiceCIDR stays while a Service uses it`() async throws {
     let cluster: HollowCluster = try await HollowCluster(nodes: 1)
     var failure: (any Error)?
