@@ -107,7 +107,7 @@ struct APIServerCommand: AsyncParsableCommand {
   var serviceNodePortRange = "30000-32767"
 
   @Option(help: "Ports that the API server never assigns to a Service automatically, such as 32379,32380.")
-  var reservedNodePorts: String = ""
+  var reservedNodePorts: [String] = []
 
   @Option(
     help: ArgumentHelp(
@@ -261,7 +261,8 @@ struct APIServerCommand: AsyncParsableCommand {
     }
     configuration.servicePorts = ports[0]...ports[1]
     // A Service holds a node port for all protocols, so only the number counts.
-    let reserved: Set<String> = try PortList.parse(reservedNodePorts, flag: "--reserved-node-ports")
+    let reserved: Set<String> = try PortList.parse(
+      reservedNodePorts.joined(separator: ","), flag: "--reserved-node-ports")
     configuration.reservedServicePorts = Set(reserved.compactMap { Int64($0.prefix(while: \.isNumber)) })
     guard ["lease", "none"].contains(endpointReconcilerType) else {
       throw UsageFailure("--endpoint-reconciler-type must be lease or none")

@@ -166,7 +166,8 @@ class NodePorts(Case):
     @quick
     def test_no_service_is_assigned_a_port_of_the_store(self) -> None:
         host = self.cluster.install("solo")
-        host.up("--no-node", "--extra-config=apiserver.service-node-port-range=32378-32381")
+        flags = ["service-node-port-range=32378-32382", "reserved-node-ports=32382"]
+        host.up("--no-node", *(f"--extra-config=apiserver.{flag}" for flag in flags))
         for name in "ab":
             host.api.apply(shop.service(name, "default", name, 80, type="NodePort"))
         ports = [host.api.get("Service", name, "default")["spec"]["ports"][0]["nodePort"] for name in "ab"]
