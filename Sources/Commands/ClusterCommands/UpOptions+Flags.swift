@@ -161,6 +161,12 @@ extension UpOptions {
     if !isWorker, flag.part == "node", flag.arguments == ["--rotate-server-certificates"] {
       return "a control-plane machine renews its node's certificate itself; remove this flag"
     }
+    // Only a machine that founds a cluster runs several members, and each of them gets the same flags.
+    if flag.title == "store.wal-dir", !flag.value.isEmpty, join == nil, storePorts.count > 1,
+      !Disk.mayExist("\(directory)/\(MachineState.fileName)")
+    {
+      return "this machine's \(storePorts.count) store members can't share a folder; run one with --store-ports 2379"
+    }
     // These parts take a host's name, too, and resolve it only when they start.
     if ["bind-address", "advertise-address"].contains(flag.name), !flag.value.isEmpty,
       ["apiserver", "scheduler", "controllers"].contains(flag.part), IPAddress(flag.value) == nil,

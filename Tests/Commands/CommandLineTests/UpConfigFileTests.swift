@@ -233,8 +233,8 @@ import Testing
   }
 
   /// The lines with which `martlet up` refuses extra flags.
-  func refusals(_ flags: String..., in directory: String) -> [String] {
-    let given: [String] = ["up", "--no-node", "--advertise-address=127.0.0.1", "--data-dir", directory]
+  func refusals(_ flags: String..., in directory: String, with own: [String] = []) -> [String] {
+    let given: [String] = ["up", "--no-node", "--advertise-address=127.0.0.1", "--data-dir", directory] + own
     do { _ = try options(of: given + flags.map { "--extra-config=" + $0 }) } catch {
       return (error as? UsageFailures)?.lines ?? ["\(error)"]
     }
@@ -248,8 +248,10 @@ import Testing
       toFile: root + "/file", atomically: false, encoding: .utf8)
     let (policy, log): (String, String) = ("apiserver.audit-policy-file=\(root)/file", "apiserver.audit-log-path=")
     #expect(refusals(policy, log + root, "store.log-outputs=stderr,\(root)/no/log", in: data).count == 2)
-    #expect(refusals(policy, log + root + "/file/log", "store.wal-dir=\(root)/file", in: data).count == 2)
-    #expect(refusals(policy, log + root, log + root + "/new/log", "store.wal-dir=\(root)/wal", in: data) == [])
+    let (wal, one): (String, [String]) = ("store.wal-dir=\(root)", ["--store-ports=2379"])
+    #expect(refusals(policy, log + root + "/file/log", wal + "/file", in: data, with: one).count == 2)
+    #expect(refusals(policy, log + root, log + root + "/new/log", wal + "/wal", in: data, with: one) == [])
+    #expect(refusals(wal + "/wal", in: data).first?.contains("3 store members can't share a folder") == true)
     #expect(refusals("store.log-outputs=/dev/stderr,\(root)/log,file://\(data)/logs/more", in: data) == [])
     #expect(refusals(policy, log + ".", "store.log-outputs=no-such-folder/log", in: data).count == 2)
     #expect(refusals(policy, log + "-", "store.log-outputs=systemd/journal", in: data) == [])
