@@ -37,8 +37,8 @@ public struct MachineState: Codable, Equatable, Sendable {
     /// and the `ID=URL` of those that did.
     public var movedPeers: [String]?
     public var peerHints: [String]?
-    /// Set from a stop that the member's removal has caused until the next start, so that `martlet status` can say why
-    /// nothing runs.
+    /// Set from a stop that the member's removal has caused until the next start, so that `martlet status` and
+    /// `martlet doctor` can say why nothing runs.
     public var wasRemoved: Bool?
 
     public init(

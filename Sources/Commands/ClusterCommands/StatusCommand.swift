@@ -6,7 +6,6 @@ import KubeClient
 import KubeSchema
 import Machines
 import Primitives
-import Supervisor
 
 /// `martlet status`: the cluster's verdict on one screen.
 struct StatusCommand: AsyncParsableCommand {
@@ -41,7 +40,13 @@ struct StatusCommand: AsyncParsableCommand {
     var status: Value
     do { status = try await ask(found, orElse: ownServer(beside: found)) } catch {
       var headlines: [String] = [Self.reason(for: error)]
-      if let own = try? cluster.findAdministrator() { headlines += await Self.headlines(ofStoreIn: own.directory) }
+      if let directory = try? cluster.findAdministrator().directory {
+        if (try? MachineState(directory: directory))?.store?.wasRemoved == true {
+          headlines.insert("This machine was removed from the cluster. \(MachineRemoved.hint)", at: 0)
+        } else {
+          headlines += await Self.headlines(ofStoreIn: directory)
+        }
+      }
       status = ["verdict": "unknown", "headlines": Value(headlines)]
     }
     addHistory(await claim, to: &status)
@@ -116,9 +121,7 @@ struct StatusCommand: AsyncParsableCommand {
   /// The API server starts only once the store has a leader, as after a power cut.
   private static func headlines(ofStoreIn directory: String) async -> [String] {
     guard (try? DataDirectory.checkStoreRuns(directory)) != nil else {
-      let wasRemoved: Bool = (try? MachineState(directory: directory))?.store?.wasRemoved == true
       return ["No cluster is running in \(directory)"]
-        + (wasRemoved ? ["This machine was removed from the cluster. \(MachineRemoved.hint)"] : [])
     }
     guard let store = await StoreMembership.leaderlessReport(directory: directory) else { return [] }
     let absent: String = store.silent.isEmpty ? "" : ", and no answer from " + store.silent.joined(separator: ", ")

@@ -75,6 +75,11 @@ struct Installation: Sendable {
           remedy: "the 'store' check reports only this member's repairs; for its health, run "
             + "'martlet ctl endpoint health'")
       }
+      if (try? MachineState(directory: directory))?.store?.wasRemoved == true {
+        throw Finding.skipped(
+          "NotStarted", "Martlet has stopped, because this machine was removed from the cluster",
+          remedy: "to add the machine again, run 'martlet leave' and then a new join command")
+      }
       throw Finding.skipped(
         "NotStarted", "Martlet is not running in \(directory)", remedy: "run 'martlet up', or give its --data-dir")
     }

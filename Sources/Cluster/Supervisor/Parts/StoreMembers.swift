@@ -61,7 +61,8 @@ final class StoreMembers: Part {
     for member in shape.members {
       func cause() -> String? {
         guard processes["store-\(member.name)"]?.logTail(lines: 20).contains("cluster ID mismatch") == true else {
-          return nil
+          // The members look for each other at the ports of their first start.
+          return hasRunBefore && !shape.sharesStore ? "--store-ports must be the same as at the first start" : nil
         }
         return "the other members have another store. If the cluster was restored, run "
           + shape.advice.rejoinElsewhere + " with the restored machine's address"
@@ -183,9 +184,4 @@ final class StoreMembers: Part {
       throw StartFailure(cause: error)
     }
   }
-}
-
-/// The store has removed this machine's member.
-public struct MachineRemoved: Error {
-  public static let hint: String = "To add it again, run 'martlet leave' and then a new join command; volumes are kept"
 }

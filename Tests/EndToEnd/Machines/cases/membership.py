@@ -129,7 +129,8 @@ class StatusAfterRemoval(Case):
         joined.wait_for_text(CLUSTER_READY)
         a.martlet("remove", "b", "--yes", "--data-dir", a.data)
         joined.wait_for_text("this machine was removed from the cluster")
-        self.assertIn("This machine was removed", b.martlet("status", "--data-dir", b.data, check=False).output)
+        for command in "status", "doctor":
+            self.assertIn("machine was removed", b.martlet(command, "--data-dir", b.data, check=False).output)
 
 
 class RemovalByMistake(Case):
