@@ -5,7 +5,7 @@ import Machines
 import NodeAgent
 import Primitives
 
-/// What `martlet down --purge` tells the user before it asks for confirmation, and after it has kept files.
+/// The text that `martlet down --purge` prints before it asks for confirmation, and after it has kept files.
 enum PurgeReport {
   /// Says what a purge will erase, and which of Martlet's files it will keep.
   static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
