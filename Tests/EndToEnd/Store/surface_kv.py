@@ -153,6 +153,9 @@ def transactions(surface):
         [C(key=b"n", target=C.VALUE, value=b"1")], [put(b"n2", b"yes"), txn(no, [], [put(b"n3", b"deep")])],
         [put(b"n4")]), get(b"n", b"o")])
     call("nested and read only", yes, [get(b"k"), txn(no, [get(b"k")], [get(b"n", b"o", limit=1), txn()])])
+    # A member answers a serializable read from what it has applied, so each one first catches up by an ordinary read.
+    for client in surface.clients:
+        client.kv.Range(get(b"k"), timeout=30)
     call("serializable", yes, [get(b"k", serializable=True)])
     call("a later nested compare sees a put", yes, [put(b"q", b"1"), txn(
         [C(key=b"q", target=C.VERSION, version=1)], [get(b"q")], [get(b"k")])])
