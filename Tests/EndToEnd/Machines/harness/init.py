@@ -26,7 +26,8 @@ from . import cgroups
 LARGEST_MESSAGE = 1 << 16
 # The machine sees the host's files there, and keeps its changes to itself.
 OVERLAID = ("/etc", "/usr", "/var/lib", "/var/log")
-# A cluster on the host may have these. A new machine has none of them.
+# A cluster on the host may have these, or create and remove them at any time. A new machine has none of them.
+# An overlay can't list a folder whose counterpart on the host was removed, so each is hidden even while it is absent.
 HIDDEN: tuple[str, ...] = (
     "etc/cni", "etc/martlet", "var/lib/cni", "var/lib/kubelet", "var/lib/martlet", "var/log/containers", "var/log/pods",
 )
@@ -83,7 +84,7 @@ def boot(name: str, disk: Path, cgroup: str) -> None:
     _mount("/run/boot_id", "/proc/sys/kernel/random/boot_id", flags=_MS_BIND)
     for hidden in HIDDEN:
         whiteout = disk / "changes" / hidden
-        if Path("/", hidden).exists() and not os.path.lexists(whiteout):
+        if not os.path.lexists(whiteout):
             whiteout.parent.mkdir(parents=True, exist_ok=True)
             os.mknod(whiteout, stat.S_IFCHR)
     for directory in OVERLAID:
