@@ -1,6 +1,6 @@
 # Three store members for Docker Compose, without TLS or users. Clients use 127.0.0.1:2379, :22379 and :32379.
 x-member: &member
-  image: localhost/martlet/etcd:0.4
+  image: localhost/martlet/etcd:0.5
   user: "1000:1000"
   read_only: true
   mem_limit: 512m

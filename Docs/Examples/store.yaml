@@ -47,7 +47,7 @@ spec:
             matchLabels: {app: store}
       containers:
         - name: store
-          image: localhost/martlet/etcd:0.4
+          image: localhost/martlet/etcd:0.5
           command:
             - etcd
             - --name=$(POD)

@@ -16,14 +16,6 @@ struct VersionCommand: ParsableCommand {
     abstract: "Show the cluster's versions, raise its Kubernetes version, or finalize an upgrade.",
     subcommands: [Show.self, Raise.self, Finalize.self], defaultSubcommand: Show.self)
 
-  /// Prints to which releases the cluster can go back. Both the store's feature level and the version of Kubernetes
-  /// limit that.
-  private static func printWayBack(_ upgrade: UpgradeStatus?, served: KubernetesVersion?) {
-    if let verdict: String = served?.releaseLimit ?? upgrade?.summary {
-      printNow("Upgrade: \(verdict).")
-    }
-  }
-
   struct Show: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
       commandName: "show",
@@ -36,17 +28,14 @@ struct VersionCommand: ParsableCommand {
       // A worker has no administrator's credentials, and a fresh machine no cluster.
       let isNamed: Bool = cluster.kubeconfig ?? cluster.dataDir != nil
       guard isNamed || (try? Disk.exists(cluster.findAdministrator().kubeconfig)) == true else { return }
-      let upgrade: UpgradeStatus? = UpgradeStatus.read(in: try cluster.findAdministrator().directory)
-      let report: Value
-      do {
-        report = try await ask(cluster, "cannot read the cluster's version") { try await $0.get(VersionEndpoint.path) }
-      } catch {
-        // The store's status needs no API server, which a failed upgrade may have cost.
-        printWayBack(upgrade, served: nil)
-        throw error
+      // The store's status comes first: it needs no API server, which a failed upgrade may have cost.
+      if let upgrade: UpgradeStatus = UpgradeStatus.read(in: try cluster.findAdministrator().directory) {
+        printNow("Upgrade: \(upgrade.summary).")
+      }
+      let report: Value = try await ask(cluster, "cannot read the cluster's version") {
+        try await $0.get(VersionEndpoint.path)
       }
       let (served, newest): (String, String) = (report["version"].string ?? "", report["newestVersion"].string ?? "")
-      printWayBack(upgrade, served: KubernetesVersion(served))
       print("The cluster serves Kubernetes \(served).")
       if !report["obstacles"].isEmpty {
         let title: String = served == newest ? "Not all machines are known to serve it:" : "Not ready for \(newest):"
@@ -82,7 +71,6 @@ struct VersionCommand: ParsableCommand {
         former == version.gitVersion
           ? "The cluster already serves Kubernetes \(served)."
           : "The cluster serves Kubernetes \(served). Running nodes follow within 20 seconds.")
-      printWayBack(nil, served: version)
     }
   }
 

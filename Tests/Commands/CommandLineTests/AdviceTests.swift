@@ -9,14 +9,6 @@ import Testing
 @Suite struct AdviceTests {
   private let folder: TestFolder = TestFolder()
 
-  @Test func `the version of Kubernetes overrules the store's way back`() {
-    #expect(KubernetesVersion.v136.releaseLimit == nil)
-    #expect(
-      KubernetesVersion.v137.releaseLimit
-        == "you can't go back to an earlier release, because releases before 0.4 can't serve Kubernetes 1.37")
-    #expect(Martlet.configuration.version.contains("0.4."), "a later release can go back to 0.4, so reword the verdict")
-  }
-
   @Test func `a purge names the volumes that it has kept`() throws {
     let volumes: String = folder.path + "/node/volumes"
     try FileManager.default.createDirectory(atPath: volumes, withIntermediateDirectories: true)

@@ -13,7 +13,7 @@ struct ReleasedData: CustomTestStringConvertible, Sendable {
   var testDescription: String { folder }
 
   /// Listed here, so that a folder that is missing fails its tests.
-  static let all = ["b8cd417", "60a92ad", "1c59386", "235df7b", "b8b45b3", "b1309c0", "321fb03"].map(
+  static let all = ["b8cd417", "60a92ad", "1c59386", "235df7b", "b8b45b3", "b1309c0", "321fb03", "2c2186b"].map(
     ReleasedData.init)
   /// Those with `backup.tar.gz`.
   static let withBackup = all.dropFirst()

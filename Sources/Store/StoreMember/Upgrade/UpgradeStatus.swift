@@ -8,7 +8,7 @@ import SnapshotStorage
 /// seconds since 1970.
 public struct UpgradeStatus: Codable, Equatable, Sendable {
   /// For each feature level, the newest earlier release that has no higher one. `Docs/Reference/Releases.md` lists them.
-  private static let earlierReleases: [UInt16: String] = [5: "0.1.2", 6: "0.2.3", 7: "0.2.4"]
+  private static let earlierReleases: [UInt16: String] = [5: "0.1.2", 6: "0.2.3", 7: "0.4"]
   private static let fileName: String = "upgrade.json"
   private static let requestName: String = "finalize-upgrade"
   /// How long `finalize` waits for the new level.

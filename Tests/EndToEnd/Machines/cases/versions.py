@@ -42,7 +42,7 @@ class Versions(Case):
         before = worker.containers(), worker.part("node"), c.part("apiserver")
         raised = command(b, "version", "raise")
         self.assertIn("serves Kubernetes 1.37", raised)
-        self.assertIn("releases before 0.4 can't serve Kubernetes 1.37", raised)
+        self.assertIn("you can go back to release 0.4 at any time", command(b, "version"))
         wait_until("all machines follow", lambda: {"v1.37.0"} == {served(host) for host in (a, b, c)} | {
             node["status"]["nodeInfo"]["kubeletVersion"] for node in a.api.items("Node")})
         self.assertEqual((worker.containers(), worker.part("node"), c.part("apiserver")), before)

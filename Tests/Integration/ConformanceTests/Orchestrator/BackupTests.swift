@@ -156,7 +156,7 @@ struct BackupTests {
 
   @Test(
     "A released snapshot directory is restored to a time before its last changes",
-    arguments: ["b1309c0", "321fb03"].map(ReleasedData.init))
+    arguments: ["b1309c0", "321fb03", "2c2186b"].map(ReleasedData.init))
   func releasedSnapshotDirectory(data: ReleasedData) throws {
     let folder = try data.unpack("archive.tar.xz")
     defer { withExtendedLifetime(folder) {} }

@@ -28,12 +28,6 @@ public enum KubernetesVersion: Int, Sendable, CaseIterable, Comparable, Lossless
   /// As in `/version` and a node's `kubeletVersion`.
   public var gitVersion: String { "v\(self).0" }
 
-  /// Why a cluster of this version can't go back, whatever its store would allow; nil if the store alone decides.
-  public var releaseLimit: String? {
-    guard self >= .v137 else { return nil }
-    return "you can't go back to an earlier release, because releases before 0.4 can't serve Kubernetes \(self)"
-  }
-
   public func has(_ feature: Feature) -> Bool { self >= feature.since }
 
   public static func < (left: KubernetesVersion, right: KubernetesVersion) -> Bool { left.minor < right.minor }
