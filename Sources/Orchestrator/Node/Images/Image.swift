@@ -12,6 +12,8 @@ public struct Image: Sendable, Equatable {
   public var names: [String]
   /// Whether it came from a registry; else somebody brought it to this node.
   public var isPulled = false
+  /// Why a pull has returned this imported image; nil for any other image. The store doesn't keep it.
+  public var reasonForImport: String?
   /// The digests of the uncompressed layers, lowest first.
   public var diffIDs: [Digest] = []
   /// The names by which the store has them unpacked.
@@ -57,6 +59,14 @@ public struct Image: Sendable, Equatable {
 extension Image {
   /// A size that a manifest or another runtime states, cut to a range in which sums of sizes can't overflow.
   static func bounded(size: Int64) -> Int64 { min(max(size, 0), 1 << 50) }
+
+  /// This image as the result of a pull, if it is an import for whose name no registry is asked.
+  public func asFinalImport(of reference: String) -> Image? {
+    guard !isPulled, ImageName(reference)?.outranksImport != true else { return nil }
+    var image: Image = self
+    image.reasonForImport = "only a tag at a registry other than Docker Hub can replace an import"
+    return image
+  }
 
   /// An image without layers.
   package init(named name: String) {

@@ -56,6 +56,13 @@ public struct ImageName: Hashable, Sendable, CustomStringConvertible {
     repository = registry + "/" + (isOfficial ? "library/" : "") + rest
   }
 
+  /// Whether a pull asks the registry although an import has this name. On Docker Hub a stranger may own the name, podman
+  /// calls every local build `localhost/NAME`, and a digest can't move.
+  package var outranksImport: Bool {
+    let host: Substring = repository.prefix { $0 != "/" }
+    return digest == nil && host != "localhost" && !".\(host.prefix { $0 != ":" }.lowercased())".hasSuffix(".docker.io")
+  }
+
   public var description: String {
     repository + (tag.map { ":" + $0 } ?? "") + (digest.map { "@" + $0.description } ?? "")
   }

@@ -38,10 +38,12 @@ extension ImageStore {
     try locked {
       let known: [Value] = try descriptors()
       var kept: [Value] = known.filter { Self.name(of: $0).map(names.contains) != true }
-      // A pulled image stays under its digest until it is collected, because pods may name it so. An imported one goes,
-      // since nothing would ever collect it.
+      // A pulled image stays under its digest until it is collected, because pods may name it so. An import that a pull
+      // replaces stays too, as it may be the only copy. One that another import replaces goes: nothing would collect it.
+      let isPull: Bool = entries.contains { $0["annotations"].has(Self.pulledAnnotation) }
       for var old in known
-      where Self.name(of: old).map(names.contains) == true && old["annotations"].has(Self.pulledAnnotation) {
+      where Self.name(of: old).map(names.contains) == true && (isPull || old["annotations"].has(Self.pulledAnnotation))
+      {
         guard let pinned: String = Self.pinnedName(of: old),
           !entries.contains(where: { Self.pinnedName(of: $0) == pinned }),
           !kept.contains(where: { Self.name(of: $0) == pinned })

@@ -34,12 +34,13 @@ extension CRIRuntime {
   }
 
   public func pullImage(_ reference: String, secrets: [Value]) async throws -> Image {
-    if let imported = try await importedImage(reference) { return imported }
+    let imported: Image? = try await importedImage(reference)
+    if let image = imported?.asFinalImport(of: reference) { return image }
     guard let name = ImageName(reference) else {
       throw ImageError(.invalidReference, "couldn't parse image name \"\(reference)\"")
     }
     let (registries, own) = (settings.registries, secrets.flatMap(RegistryCredential.read))
-    if try await Disk.onThread({ try registries.configures(name.repository) }) {
+    if try await Disk.onThread({ try imported != nil || registries.configures(name.repository) }) {
       let image = try await puller.pull(name, credentials: own)
       try await copyToDaemon(image)
       return image

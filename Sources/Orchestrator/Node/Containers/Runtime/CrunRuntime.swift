@@ -275,7 +275,7 @@ public final class CrunRuntime: ContainerRuntime {
   }
 
   public func pullImage(_ reference: String, secrets: [Value]) async throws -> Image {
-    if let image = try await imageStatus(reference), !image.isPulled { return image }
+    if let image = try await imageStatus(reference)?.asFinalImport(of: reference) { return image }
     guard let name = ImageName(reference) else {
       throw ImageError(.invalidReference, "couldn't parse image name \"\(reference)\"")
     }

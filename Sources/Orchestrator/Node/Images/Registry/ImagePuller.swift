@@ -1,4 +1,5 @@
 import Glibc
+import HTTP1Client
 import KubeAPI
 import Linux
 import Logging
@@ -20,6 +21,8 @@ public final class ImagePuller: Sendable {
     static let concurrentLayers = 3
     /// Manifests that are looked at to find this machine's in an index.
     static let candidates = 32
+    /// How long a registry may take to answer before an import stands in, as on a machine without internet access.
+    static let importWait: Duration = .seconds(10)
   }
 
   private let store: ImageStore
@@ -84,17 +87,23 @@ public final class ImagePuller: Sendable {
     let (store, known) = try await ImageStore.onThread { [self] () -> (ImageStore, Image?) in
       try self.store.prepare()
       var store: ImageStore = self.store.sparingPods()
+      guard let image = try? store.find(name.description) else { return (store, nil) }
+      guard image.isPulled else { return (store, image) }
       // A whole pull repairs an image whose files are missing, or whose layers an earlier release unpacked.
-      guard let image = try? store.find(name.description), image.isPulled else { return (store, nil) }
       store.repairs = try store.hasLostFiles(image)
       return (store, !store.repairs && image.layers == ImageStore.chainIDs(of: image.diffIDs) ? image : nil)
     }
     let root: RegistryClient.Manifest
-    switch try await sources.resolve(name.digest?.description ?? name.tag ?? "latest", known: known) {
+    switch try await resolve(name, known: known, from: sources) {
     case .unchanged(let image): return image
     case .fetched(let manifest): root = manifest
     }
     let (manifest, platform) = try await ownManifest(root, from: sources)
+    // An import of the same image stays an import, so that its pods still start while the registry is down.
+    if var known, !known.isPulled, manifest.content["config"]["digest"].string == "\(known.id)" {
+      known.reasonForImport = "the registry has the same image"
+      return known
+    }
     let blobs = [manifest.content["config"]] + manifest.content["layers"].elements
     guard blobs.count <= ImageStore.Limits.layers + 1 else {
       throw ImageError(.refused, "the image has more than \(ImageStore.Limits.layers) layers")
@@ -132,6 +141,23 @@ public final class ImagePuller: Sendable {
         throw error
       }
     }
+  }
+
+  /// An import stands in only here, while it is unknown what the registry has under the name.
+  private func resolve(_ name: ImageName, known: Image?, from sources: RepositorySources) async throws
+    -> RegistryClient.Resolution
+  {
+    let reference: String = name.digest?.description ?? name.tag ?? "latest"
+    guard var imported = known, !imported.isPulled else { return try await sources.resolve(reference, known: known) }
+    do {
+      if let manifest = try await within(Limits.importWait, { try await sources.manifest(reference) }) {
+        return .fetched(manifest)
+      }
+      imported.reasonForImport = "the registry didn't answer within \(Limits.importWait.components.seconds) s"
+    } catch let error as ImageError {
+      imported.reasonForImport = "the pull failed: \(error)"
+    }
+    return .unchanged(imported)
   }
 
   // MARK: Indexes

@@ -143,6 +143,10 @@ extension PodWorker {
       announce("Pulling", "Pulling image \"\(reference)\"", container: container.name)
       let start = MonotonicTime.now
       let image = try await AgentMetrics.operation("pull_image") { try await pull(reference) }
+      if let reason: String = image.reasonForImport {
+        announce("Pulled", "Using the imported image \"\(reference)\", because \(reason)", container: container.name)
+        return image
+      }
       let time = PodLifecycle.text(MonotonicTime.now - start)
       announce(
         "Pulled",
