@@ -6,6 +6,34 @@ struct ClaimRules: Sendable {
   private enum Mapping {
     case claim(String, prefix: String)
     case expression(AccessExpression)
+
+    /// The reserved names, or their beginnings, that the configuration itself spells out and so asks for.
+    var requestedNames: [String] {
+      switch self {
+      case .claim(_, let prefix): ClaimRules.isReserved(prefix) ? [prefix] : []
+      case .expression(let expression):
+        // A bare `system:` is what a filter against such names looks like.
+        expression.source.split { $0 == "'" || $0 == "\"" }.map(String.init)
+          .filter { ClaimRules.isReserved($0) && !ClaimRules.reservedPrefixes.contains($0) }
+      }
+    }
+
+    /// A provider's users may choose names, so a reserved one needs the configuration's word.
+    func check(_ name: String, as role: String) throws(AccessFailure) {
+      guard ClaimRules.isReserved(name), !requestedNames.contains(where: { name.utf8.starts(with: $0.utf8) }) else {
+        return
+      }
+      throw AccessFailure(
+        "the \(role) \(quoted(name)) is reserved for the cluster: give the provider's names a prefix, and bind roles "
+          + "to those")
+    }
+  }
+
+  /// Names that begin so have rights in a cluster whose administrator has never granted them.
+  private static let reservedPrefixes: [String] = ["system:", "kubeadm:"]
+
+  private static func isReserved(_ name: String) -> Bool {
+    name != "system:authenticated" && reservedPrefixes.contains { name.utf8.starts(with: $0.utf8) }
   }
 
   private struct Rule {
@@ -93,6 +121,26 @@ struct ClaimRules: Sendable {
     extra.append((key, try AccessExpression(item["valueExpression"], over: .claims)))
   }
 
+  /// Whether a provider's group `system:masters` passes the mapping and the user rules, and is refused only as reserved.
+  var refusesAdministrators: Bool {
+    let name: String = "system:masters"
+    guard let mapping = groups, (try? mapping.check(name, as: "group")) == nil else { return false }
+    let claims: [String] =
+      switch mapping {
+      case .claim(let claim, _): [claim]
+      case .expression(let expression): expression.source.split { !$0.isLetter && $0 != "_" }.map(String.init)
+      }
+    let user: Value = UserInfo(name: "user", groups: [name]).allFields(name: "username")
+    guard userRules.allSatisfy({ (try? $0.check(user)) != nil }) else { return false }
+    // An expression may expect its claim as a list or as one text.
+    let values: [Value] = [.array([.string(name)]), .string(name)]
+    return values.contains { value in
+      var token: Value = [:]
+      for claim in claims { token[claim] = value }
+      return (try? groups(of: token))?.contains(name) == true
+    }
+  }
+
   // MARK: Applying
 
   func user(of given: Value) throws(AccessFailure) -> UserInfo {
@@ -115,6 +163,8 @@ struct ClaimRules: Sendable {
     }
     for rule in claimRules { try rule.check(claims) }
     for rule in userRules { try rule.check(user.allFields(name: "username")) }
+    try username.check(user.name, as: "user name")
+    for group in user.groups { try groups?.check(group, as: "group") }
     return user
   }
 

@@ -14,6 +14,7 @@ package struct TokenIssuer: Sendable {
   private let rules: ClaimRules
 
   package var url: String { provider.address.issuer }
+  package var refusesAdministrators: Bool { rules.refusesAdministrators }
 
   /// - Parameter entry: an element of an AuthenticationConfiguration's `jwt`.
   package init(
