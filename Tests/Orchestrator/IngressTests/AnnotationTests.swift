@@ -22,6 +22,15 @@ private func site(
   return IngressView(object)
 }
 
+/// A site with TLS and a class, and with annotations whose keys are given in full.
+private func site(ofClass name: String = "martlet", _ annotations: [String: String], hasTLS: Bool = true) -> IngressView
+{
+  var object: Value = site("web", hasTLS: hasTLS).object
+  object["spec"]["ingressClassName"] = Value(name)
+  for (key, value) in annotations { object["metadata"]["annotations"][key] = Value(value) }
+  return IngressView(object)
+}
+
 /// Routes a request. Returns the Service and the target forwarded to it, or the proxy's own status and `Location`.
 /// Proxies in 192.0.2.0/24 are trusted.
 private func answer(_ sites: [IngressView], _ target: String, from client: String = "192.0.2.1") throws -> String {
@@ -41,13 +50,14 @@ private func answer(_ sites: [IngressView], _ target: String, from client: Strin
       }
       if found.service.name == RoutePlan.closed, found.policy?.filter == nil { return "503" }
       var request = ForwardedRequest(head, target: head.target, hasBody: false, from: origin)
-      let verdict = found.policy?.filter?(InspectedRequest(request, from: origin)) ?? Verdict()
+      let verdict = found.policy?.filter?(InspectedRequest(request, received: head, from: origin)) ?? Verdict()
       if let refusal = verdict.refusal {
         return (["\(refusal.rawValue)"] + verdict.responseFields.map(\.value)).joined(separator: " ")
       }
       if verdict.deferred != nil { return "asks" }
       try request.edit(as: verdict)
-      return "\(found.service.name.dropFirst(5).dropLast(3)) \(InspectedRequest(request, from: origin).target)"
+      let forwarded: String = InspectedRequest(request, received: head, from: origin).target
+      return "\(found.service.name.dropFirst(5).dropLast(3)) \(forwarded)"
     } catch let refusal as Refusal {
       return "\(refusal.rawValue)"
     }
@@ -167,6 +177,68 @@ private func answer(_ sites: [IngressView], _ target: String, from client: Strin
       redirects(["ssl-redirect": "true"], "/.well-known/acme-challenge/a"),
     ]
     #expect(!redirected.contains(false) && !served.contains(true))
+  }
+
+  @Test(arguments: [
+    ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", "web,websecure"),
+    ("traefik.ingress.kubernetes.io/router.tls", "true", "false"),
+    ("kubernetes.io/ingress.allow-http", "false", "true"), ("haproxy.org/ssl-redirect", "true", "false"),
+    ("ingress.kubernetes.io/force-ssl-redirect", "true", "false"), ("konghq.com/protocols", "https", "http,https"),
+    ("alb.ingress.kubernetes.io/ssl-redirect", "443", ""),
+    ("alb.ingress.kubernetes.io/listen-ports", #"[{"HTTPS":443}]"#, #"[{"HTTP":80},{"HTTPS":443}]"#),
+  ])
+  func `another controller's demand for HTTPS is met`(key: String, demanding: String, plain: String) throws {
+    let web: IngressView = site([key: demanding], hasTLS: false)
+    #expect(try answer([web], "/") == "308 https://a.test/")
+    #expect(IngressSettings(web).foreign.ignored.isEmpty)
+    #expect(try answer([site([key: plain])], "/") == "web /")
+    #expect(try answer([site([key: demanding, ForeignAnnotations.waiver: key])], "/") == "web /")
+  }
+
+  @Test func `the class nginx redirects the hosts that have TLS`() throws {
+    #expect(try answer([site(ofClass: "nginx", [:])], "/") == "308 https://a.test/")
+    let served: [IngressView] = [
+      site(ofClass: "nginx", [:], hasTLS: false), site(ofClass: "traefik", [:]),
+      site(ofClass: "nginx", ["nginx.ingress.kubernetes.io/ssl-redirect": "false"]),
+      site(ofClass: "nginx", ["ingress.kubernetes.io/ssl-redirect": "false"]),
+    ]
+    for web in served { #expect(try answer([web], "/") == "web /") }
+  }
+
+  @Test(arguments: [("https", 80, true), ("HTTPS, http", 80, true), ("http", 80, false), ("", 443, true)])
+  func `a load balancer that ends TLS need not be trusted to avoid the redirect`(
+    scheme: String, port: Int, isServed: Bool
+  ) throws {
+    let (head, origin) = (MessageHead(), Origin(client: nil, local: nil, port: port, isSecure: false))
+    let web: IngressView = site(ofClass: "nginx", [:])
+    let policy: RoutePolicy? = RouteFilter.policy(for: web.paths[0], of: web, IngressSettings(web), .init())
+    try Array("GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-Proto: \(scheme)\r\n\r\n".utf8).withUnsafeBytes {
+      _ = try head.parseRequest($0)
+      let request: ForwardedRequest = ForwardedRequest(head, target: head.target, hasBody: false, from: origin)
+      let inspected: InspectedRequest = InspectedRequest(request, received: head, from: origin)
+      #expect(policy?.filter?(inspected).refusal == (isServed ? nil : .permanentRedirect))
+      #expect(inspected["x-forwarded-proto"] == "http")
+    }
+  }
+
+  @Test func `the protections of ingress-nginx's ConfigMap apply unless the Ingress has its own`() throws {
+    func outcome(_ data: Value..., own: [String: String] = [:]) throws -> String {
+      var object: Value = site("web", "/", own).object
+      NginxConfigMap(data.map { ["data": $0] }).annotate(&object)
+      return try answer([IngressView(object)], "/", from: "203.0.113.1")
+    }
+    let office: Value = ["whitelist-source-range": "10.0.0.0/8"]
+    #expect(try outcome(office) == "403")
+    for key in ["whitelist-source-range", "allowlist-source-range"] {
+      #expect(try outcome(office, own: [key: "203.0.113.0/24"]) == "web /")
+    }
+    #expect(try outcome(office, ["whitelist-source-range": "0.0.0.0/0"]) == "503")
+    #expect(try outcome(["block-cidrs": "203.0.113.1"], own: ["denylist-source-range": "10.0.0.1"]) == "403")
+    let login: Value = ["global-auth-url": "http://b.test"]
+    #expect(try outcome(login) == "503")
+    #expect(try outcome(login, own: ["enable-global-auth": "false"]) == "web /")
+    #expect(try outcome(login, own: ["auth-url": "http://c.test"]) == "asks")
+    #expect(try outcome(["server-snippet": "deny all;"], own: ["server-snippet": "gzip on;"]) == "503")
   }
 
   @Test(arguments: [

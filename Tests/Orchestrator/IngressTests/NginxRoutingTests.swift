@@ -65,7 +65,8 @@ import Testing
         found.service.name != RoutePlan.closed
       else { return .refused }
       let verdict = found.policy?.filter?(
-        InspectedRequest(ForwardedRequest(head, target: head.target, hasBody: false, from: origin), from: origin))
+        InspectedRequest(
+          ForwardedRequest(head, target: head.target, hasBody: false, from: origin), received: head, from: origin))
       if verdict?.refusal != nil || verdict?.deferred != nil { return .refused }
       let service = String(found.service.name.dropFirst(5).dropLast(3))
       return service == "default" ? .defaultBackend : .backend(of: service)

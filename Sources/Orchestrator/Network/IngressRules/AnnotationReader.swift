@@ -23,10 +23,23 @@ struct AnnotationReader {
     waived = ForeignAnnotations.list(annotations[ForeignAnnotations.waiver].string ?? "")
   }
 
+  /// The key that holds a setting: the Ingress's own annotation, or else the copy of ingress-nginx's ConfigMap.
+  private func key(_ name: String) -> String {
+    let isInherited: Bool = annotations.has(NginxConfigMap.prefix + name) && text(at: Self.prefix + name) == nil
+    return (isInherited ? NginxConfigMap.prefix : Self.prefix) + name
+  }
+
+  private func text(at key: String) -> String? {
+    guard let text = annotations[key].string?.trimmed, !text.isEmpty else { return nil }
+    return waived.contains(key) ? nil : text
+  }
+
   /// Nil if the annotation is missing, empty or waived.
-  func peek(_ name: String) -> String? {
-    guard let text = annotations[Self.prefix + name].string?.trimmed, !text.isEmpty else { return nil }
-    return waived.contains(Self.prefix + name) ? nil : text
+  func peek(_ name: String) -> String? { text(at: key(name)) }
+
+  /// Notes that the Ingress's own annotations replace a setting of ingress-nginx's ConfigMap.
+  mutating func supersede(_ name: String) {
+    if annotations.has(NginxConfigMap.prefix + name) { readKeys.insert(NginxConfigMap.prefix + name) }
   }
 
   /// Whether the annotation is there without a value, and not waived.
@@ -37,7 +50,8 @@ struct AnnotationReader {
   /// - Parameter closes: whether an invalid value closes the Ingress. Otherwise the default applies.
   mutating func read<Result>(_ name: String, closes: Bool = true, _ parse: (String) throws -> Result) -> Result? {
     guard let text = peek(name) else { return nil }
-    readKeys.insert(Self.prefix + name)
+    readKeys.insert(key(name))
+    supersede(name)
     do { return try parse(text) } catch {
       reject(name, (error as? InvalidValue)?.cause ?? "\(error)", closes: closes)
       return nil
@@ -46,7 +60,7 @@ struct AnnotationReader {
 
   mutating func reject(_ name: String, _ cause: String, closes: Bool = true) {
     if isBlank(name) { readKeys.insert(Self.prefix + name) }
-    problems.append(.invalidAnnotation(Self.prefix + name, String(cause.prefix(300)), closes: closes))
+    problems.append(.invalidAnnotation(key(name), String(cause.prefix(300)), closes: closes))
   }
 
   /// Returns the value in lower case.

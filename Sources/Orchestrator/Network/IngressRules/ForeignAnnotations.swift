@@ -20,16 +20,14 @@ public struct ForeignAnnotations: Sendable {
   /// Whether the other controller would apply a protection to the paths that other Ingresses have on the same hosts.
   public private(set) var closesHosts: Bool = false
 
-  /// - Parameter honoured: the keys that `NginxAnnotations` has read.
+  /// - Parameter honoured: the keys that `NginxAnnotations` and `HTTPSDemand` have read.
   public init(_ annotations: Value, except honoured: Set<String> = []) {
     let waived = Self.list(annotations[Self.waiver].string ?? "")
     if waived.contains("*") { return }
     for member in annotations.members where !honoured.contains(member.key) {
       let parts = member.key.split(separator: "/", maxSplits: 1).map(String.init)
-      guard parts.count == 2, !waived.contains(member.key) else { continue }
-      let (domain, name) = (parts[0], parts[1].lowercased())
-      let isOfController = Self.controllers.contains { domain == $0 || domain.hasSuffix("." + $0) }
-      guard isOfController || Self.otherKeys.contains(where: { member.key.hasPrefix($0) }) else { continue }
+      guard parts.count == 2, !waived.contains(member.key), Self.isForController(member.key) else { continue }
+      let name = parts[1].lowercased()
       if Self.protects(name, member.value.string ?? "") {
         protections.append(member.key)
         closesHosts = closesHosts || Self.hostWide.contains { name.hasPrefix($0) }
@@ -46,6 +44,13 @@ public struct ForeignAnnotations: Sendable {
   /// Nil if the annotations ask for no protection.
   public var problem: IngressProblem? {
     protections.isEmpty ? nil : .missingProtection(protections, closesHosts: closesHosts)
+  }
+
+  /// Whether an annotation is meant for an ingress controller.
+  static func isForController(_ key: String) -> Bool {
+    let domain: Substring = key.prefix { $0 != "/" }
+    return controllers.contains { domain == $0 || domain.hasSuffix("." + $0) }
+      || key.hasPrefix(NginxConfigMap.prefix) || otherKeys.contains { key.hasPrefix($0) }
   }
 
   /// Domains whose annotations, and those of their subdomains, are for an ingress controller. The first covers
@@ -75,7 +80,7 @@ public struct ForeignAnnotations: Sendable {
   private static let protectingNames: [String] = [
     "policy", "traffic-policy", "router.tls.options", "client-ca", "config-", "cr-backend", "cr-frontend",
     "methods", "headers.", "security-group", "aws-load-balancer-security-group", "web-acl-id", "use-private-ip",
-    "appgw-ssl-profile", "backend-config", "skipper-routes",
+    "appgw-ssl-profile", "backend-config", "skipper-routes", "bind-address",
   ]
 
   /// Name prefixes of annotations that contain one of the `protectingWords` but don't restrict access.

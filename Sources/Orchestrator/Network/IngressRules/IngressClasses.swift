@@ -5,11 +5,17 @@ import KubeAPI
 public struct IngressClasses: Sendable {
   public static let name = "martlet"
   public static let controller = "martlet.io/ingress"
-  private static let defaultAnnotation = "ingressclass.kubernetes.io/is-default-class"
+  public static let defaultAnnotation = "ingressclass.kubernetes.io/is-default-class"
   /// The annotation that marks our class while another class has replaced it as the default.
   private static let asideAnnotation = "martlet.io/stepped-aside"
   /// The annotation of our class that lists the Services that may take the built-in Ingress's ports.
   public static let yieldAnnotation: String = "martlet.io/yield-ports-to"
+
+  /// The IngressClass `martlet` without the default annotation, so that it serves only the Ingresses that name it.
+  public static let plainClass: Value = [
+    "kind": "IngressClass", "apiVersion": "networking.k8s.io/v1", "metadata": ["name": Value(name)],
+    "spec": ["controller": Value(controller)],
+  ]
 
   private let classes: [AnyObjectView]
 
@@ -54,10 +60,7 @@ public struct IngressClasses: Sendable {
     let (present, absent) =
       isAside ? (Self.asideAnnotation, Self.defaultAnnotation) : (Self.defaultAnnotation, Self.asideAnnotation)
     guard let own = classes.first(where: { $0.name == Self.name }) else {
-      var created: Value = [
-        "kind": "IngressClass", "apiVersion": "networking.k8s.io/v1", "metadata": ["name": Value(Self.name)],
-        "spec": ["controller": Value(Self.controller)],
-      ]
+      var created: Value = Self.plainClass
       created["metadata"]["annotations"][present] = "true"
       return created
     }

@@ -9,6 +9,7 @@ public struct IngressSettings: Sendable {
 
   public let nginx: NginxAnnotations
   public let foreign: ForeignAnnotations
+  public let httpsDemand: HTTPSDemand
   public let isCanary: Bool
   /// Whether the Ingress was written for ingress-nginx, and so may rely on how ingress-nginx interprets paths.
   public let isForNginx: Bool
@@ -20,7 +21,8 @@ public struct IngressSettings: Sendable {
 
   public init(_ ingress: IngressView) {
     nginx = NginxAnnotations(ingress)
-    foreign = ForeignAnnotations(ingress.annotations, except: nginx.reader.readKeys)
+    httpsDemand = HTTPSDemand(ingress)
+    foreign = ForeignAnnotations(ingress.annotations, except: nginx.reader.readKeys.union(httpsDemand.keys))
     isCanary = nginx.isCanary
     // cert-manager annotates its challenges for ingress-nginx in any cluster. They must not change a host's routing.
     isForNginx =
@@ -46,6 +48,12 @@ public struct IngressSettings: Sendable {
   /// Whether the Ingress's backends get no requests. Its routes then answer 503; a canary Ingress has no routes at all.
   public var isClosed: Bool {
     problems.contains { if case .invalidAnnotation(_, _, closes: false) = $0 { false } else { true } }
+  }
+
+  /// The hosts whose plain HTTP requests are redirected to HTTPS; nil if the controller's default applies.
+  public var httpsScope: HTTPSDemand.Scope? {
+    if nginx.forcesHTTPS || httpsDemand.scope == .allHosts { return .allHosts }
+    return nginx.redirectsToHTTPS.map { $0 ? .hostsWithTLS : .never } ?? httpsDemand.scope
   }
 
   /// As in ingress-nginx, a target that equals the path rewrites nothing.

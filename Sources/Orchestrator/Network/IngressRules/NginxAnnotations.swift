@@ -44,7 +44,8 @@ public struct NginxAnnotations: Sendable {
     if reader.peek("allowlist-source-range") == reader.peek("whitelist-source-range") {
       _ = reader.read("whitelist-source-range") { $0 }
     }
-    denied = reader.read("denylist-source-range", Self.ranges) ?? []
+    if allowed != nil { reader.supersede("whitelist-source-range") }
+    denied = (reader.read("denylist-source-range", Self.ranges) ?? []) + (reader.read("block-cidrs", Self.ranges) ?? [])
     // An empty list usually comes from a template whose value is missing.
     for name in (allowed == nil ? ["allowlist", "whitelist"] : []) + ["denylist"]
     where reader.isBlank(name + "-source-range") {
@@ -55,6 +56,7 @@ public struct NginxAnnotations: Sendable {
     passwords = PasswordSecret(&reader, namespace: ingress.namespace)
     if passwords != nil { realm = reader.read("auth-realm") { $0.filter { !"\"\\".contains($0) && $0 >= " " } } ?? "" }
     externalAuth = ExternalAuth(&reader, hosts: ingress.hosts)
+    if externalAuth != nil || reader.peek("enable-global-auth") == "false" { reader.supersede("global-auth-url") }
     isAnyEnough = reader.choice("satisfy", of: ["all", "any"], closes: false) == "any"
     cors = CORSRules(&reader)
     usesRegex = reader.flag("use-regex") ?? false

@@ -124,7 +124,7 @@ final class Exchange {
       guard let policy = destination.policy else { return try forward(expectsContinue: head.expectsContinue) }
       terms = Terms(policy.limits)
       let filter = policy.filtersHTTPS || !origin.isSecure ? policy.filter : nil
-      var verdict = filter?(InspectedRequest(request, from: origin)) ?? Verdict()
+      var verdict = filter?(InspectedRequest(request, received: head, from: origin)) ?? Verdict()
       if verdict.refusal == nil, head.contentLength > policy.limits.bodyBytes ?? .max {
         verdict.refusal = .bodyTooLarge
       }

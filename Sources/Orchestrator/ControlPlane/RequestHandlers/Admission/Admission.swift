@@ -1,4 +1,5 @@
 import CommonKinds
+import IngressRules
 import KubeAPI
 import KubeKinds
 import KubeSchema
@@ -51,6 +52,8 @@ package struct Admission: Sendable {
   var pods: @Sendable (_ namespace: String, _ limit: Int) -> (first: [Value], count: Int) = { _, _ in ([], 0) }
   /// The ingress classes that there are.
   var ingressClasses: @Sendable () -> [Value] = { [] }
+  /// The ConfigMaps that ingress-nginx usually has.
+  var nginxConfigMaps: @Sendable () -> [Value] = { [] }
   /// The priority classes that there are.
   var priorityClasses: @Sendable () -> [Value] = { [] }
   /// The labels of a node; null where the cache has no such node.
@@ -73,7 +76,9 @@ package struct Admission: Sendable {
     case ("", "pods"): break
     case ("", "nodes"): return Self.taint(&object)
     case ("", "persistentvolumeclaims"): return mutateClaim(&object)
-    case ("networking.k8s.io", "ingresses"): return mutateIngress(&object)
+    case ("networking.k8s.io", "ingresses"):
+      mutateIngress(&object)
+      return copyNginxProtections(to: &object)
     case ("", "persistentvolumes"): return Self.add(VolumeView.protection, to: &object)
     case ("storage.k8s.io", "volumeattributesclasses"): return Self.add("kubernetes.io/vac-protection", to: &object)
     case ("resource.k8s.io", "resourceclaims"), ("resource.k8s.io", "resourceclaimtemplates"):
@@ -142,6 +147,13 @@ package struct Admission: Sendable {
     if let newest = AnyObjectView.newest(defaults) {
       ingress["spec"]["ingressClassName"] = Value(newest.name)
     }
+  }
+
+  /// A site that only ingress-nginx's ConfigMap protects must not become public when Martlet serves its class.
+  private func copyNginxProtections(to ingress: inout Value) {
+    guard let name: String = IngressView(ingress).className, NginxConfigMap.isUsualClass(name, among: ingressClasses())
+    else { return }
+    NginxConfigMap(nginxConfigMaps()).annotate(&ingress)
   }
 
   /// No pod goes to a new node before the node controller has seen that it is ready. Source: Kubernetes,
@@ -292,6 +304,9 @@ extension Admission {
       return (pods.prefix(limit).map(\.value), pods.count)
     } ingressClasses: {
       cache.values(prefix: "/registry/ingressclasses/")
+    } nginxConfigMaps: {
+      NginxConfigMap.namespaces.flatMap { cache.list(prefix: "/registry/configmaps/", namespace: $0).objects }
+        .filter { NginxConfigMap.isUsualName($0.name) }.map(\.value)
     } priorityClasses: {
       cache.values(prefix: "/registry/priorityclasses/")
     } nodeLabels: { name in

@@ -18,6 +18,10 @@ final class RouteFilter: Sendable {
     var hasCertificate: @Sendable (_ host: String) -> Bool = { _ in false }
     var passwords: PasswordWatcher = PasswordWatcher()
     var auth: AuthClient = AuthClient(log: Logger(label: "ingress")) { _ in nil }
+
+    func httpsScope(of settings: IngressSettings) -> HTTPSDemand.Scope {
+      settings.httpsScope ?? (redirectsToHTTPS ? .hostsWithTLS : .never)
+    }
   }
 
   /// The `X-Sent-From` value, by which some authentication services recognize ingress-nginx.
@@ -29,6 +33,9 @@ final class RouteFilter: Sendable {
   /// The hosts of the path, or of all rules for a default backend.
   private let hosts: [String]
   private let tlsHosts: [String]
+  private let httpsScope: HTTPSDemand.Scope
+  /// The host of all requests on this route, if the path names one. It spares reading the header.
+  private let onlyHost: String?
   /// The path's regular expressions. The first one that matches provides the capture groups.
   private let patterns: [BytePattern]
   private let rewrite: NginxTemplate?
@@ -51,7 +58,7 @@ final class RouteFilter: Sendable {
     let filtersHTTPS =
       rules.isProtected || rules.cors != nil || path.map(settings.rewrites) == true || rules.appRoot != nil
       || rules.forwardedPrefix != nil || rules.redirect != nil || !rules.replacedHeaders.isEmpty
-    guard filtersHTTPS || rules.forcesHTTPS || rules.redirectsToHTTPS ?? context.redirectsToHTTPS else {
+    guard filtersHTTPS || context.httpsScope(of: settings) != .never else {
       return limits == RoutePolicy.Limits() ? nil : RoutePolicy(limits: limits, protection: nil)
     }
     let filter = RouteFilter(path, ingress, settings, context)
@@ -65,6 +72,8 @@ final class RouteFilter: Sendable {
     (rules, namespace, self.context) = (settings.nginx, ingress.namespace, context)
     hosts = path.map { [$0.host] } ?? ingress.hosts
     tlsHosts = settings.tlsHosts
+    httpsScope = context.httpsScope(of: settings)
+    onlyHost = path.flatMap { $0.host.isEmpty || $0.host.hasPrefix("*") ? nil : $0.host }
     let own = path.flatMap(settings.patternSource).flatMap { settings.patterns[$0] }
     // As an nginx regex location, an `Exact` path also matches longer paths, so add its unanchored pattern.
     let open = path.flatMap { own != nil && $0.type == "Exact" ? try? BytePattern($0.path) : nil }
@@ -81,7 +90,7 @@ final class RouteFilter: Sendable {
       let url = request.url(redirect.url, groups: groups(in: request))
       return verdict.refusing(Refusal(rawValue: redirect.status) ?? .found, [("Location", url)])
     }
-    if !request.isSecure, !isACME, needsHTTPS(request.host) {
+    if !request.mayBeSecure, !isACME, needsHTTPS(request) {
       return verdict.refusing(.permanentRedirect, [("Location", "https://\(request.host)\(request.target)")])
     }
     let hasLogin = !isACME && (rules.passwords != nil || rules.externalAuth != nil)
@@ -101,10 +110,10 @@ final class RouteFilter: Sendable {
     return checkPassword(of: request, verdict)
   }
 
-  private func needsHTTPS(_ host: String) -> Bool {
-    if rules.forcesHTTPS { return true }
-    return rules.redirectsToHTTPS ?? context.redirectsToHTTPS
-      && (tlsHosts.contains("") || Self.lists(tlsHosts, host) || context.hasCertificate(host))
+  private func needsHTTPS(_ request: InspectedRequest) -> Bool {
+    guard httpsScope == .hostsWithTLS else { return httpsScope == .allHosts }
+    let host: String = onlyHost ?? request.host
+    return !tlsHosts.isEmpty && (tlsHosts.contains("") || Self.lists(tlsHosts, host)) || context.hasCertificate(host)
   }
 
   private static func lists(_ hosts: [String], _ host: String) -> Bool {

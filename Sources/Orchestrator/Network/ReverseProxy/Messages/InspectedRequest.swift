@@ -8,10 +8,15 @@ public struct InspectedRequest: Sendable {
   public let client: IPAddress?
   /// Whether the client used HTTPS, to this proxy or to a trusted one.
   public let isSecure: Bool
+  /// Whether the client used HTTPS, or a load balancer that isn't trusted may have ended its TLS. A redirect to HTTPS
+  /// would then loop. A client that forges this only gives up its own encryption.
+  public let mayBeSecure: Bool
   private let head: ByteBuffer
 
-  init(_ request: ForwardedRequest, from origin: Origin) {
+  /// - Parameter received: the head as the client sent it.
+  init(_ request: ForwardedRequest, received: MessageHead, from origin: Origin) {
     (head, client, isSecure) = (request.head, origin.client, origin.isSecure)
+    mayBeSecure = origin.isSecure || origin.claimsHTTPS(in: received)
   }
 
   public var method: String { head.withUnsafeReadableBytes { String(decoding: $0.word(0), as: UTF8.self) } }

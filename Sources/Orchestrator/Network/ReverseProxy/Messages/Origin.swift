@@ -57,6 +57,16 @@ final class Origin {
     return origin
   }
 
+  /// Whether any proxy on the way, trusted or not, says that it was called by HTTPS. The PROXY protocol has only the
+  /// port to say so.
+  func claimsHTTPS(in head: MessageHead) -> Bool {
+    var isClaimed: Bool = port == 443
+    for field in head.fields where field.name.spells("x-forwarded-proto") {
+      field.value.forEachItem { if $0.spells("https") || $0.spells("wss") { isClaimed = true } }
+    }
+    return isClaimed
+  }
+
   /// Some load balancers add the client's port.
   private static func address(in hop: Bytes) -> IPAddress? {
     let text = String(decoding: hop.prefix(64), as: UTF8.self)
