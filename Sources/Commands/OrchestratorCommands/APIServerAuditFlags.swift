@@ -3,6 +3,9 @@ import ArgumentParser
 import Diagnostics
 import Foundation
 import Primitives
+import RequestHandlers
+
+extension AuditMode: ExpressibleByArgument {}
 
 /// kube-apiserver's flags for the audit log. Unlike kube-apiserver, Martlet limits the log files by default.
 struct APIServerAuditFlags: ParsableArguments {
@@ -20,6 +23,12 @@ struct APIServerAuditFlags: ParsableArguments {
 
   @Option(help: "Whether rotated audit logs are compressed by gzip.")
   var auditLogCompress = false
+
+  @Option(
+    help: ArgumentHelp(
+      "With 'blocking', a request waits until its audit events are written. 'blocking-strict' also refuses a "
+        + "request whose first event can't be written."))
+  var auditLogMode: AuditMode = .batch
 
   // Accepted for compatibility: JSON is the only format.
   @Option(help: .hidden) var auditLogFormat = "json"
@@ -41,6 +50,7 @@ struct APIServerAuditFlags: ParsableArguments {
       throw UsageFailure("--audit-policy-file and --audit-log-path must be given together")
     }
     configuration.audit = KubeAPIServer.Configuration.Audit(policyFile: auditPolicyFile, write: try open(auditLogPath))
+    configuration.audit?.mode = auditLogMode
   }
 
   private func open(_ path: String) throws -> @Sendable (String) -> Bool {

@@ -86,6 +86,40 @@ struct AuditTests {
     #expect(lines.events[0]["sourceIPs"] == ["::1"])
   }
 
+  private func startRequest(_ mode: AuditMode, write: @escaping @Sendable (String) -> Bool) throws -> RequestAudit {
+    let request = HTTPRequest(
+      method: "GET", target: try #require(RequestTarget("/api")), fields: [:], body: [],
+      connection: ConnectionFacts(peerAddress: "::1:4711", isSecure: true, clientCertificate: nil))
+    var logger = Logger(label: "test")
+    logger.logLevel = .critical
+    let log = AuditLog(
+      policy: try policy("rules: [{level: Metadata}]"), mode: mode, environment: ServerEnvironment(), logger: logger,
+      write: write)
+    return RequestAudit(request, RequestInfo(method: "GET", target: request.target), target: request.target, log: log)
+  }
+
+  @Test("a blocking log has each event before the request goes on", arguments: [AuditMode.blocking, .blockingStrict])
+  func blocking(mode: AuditMode) async throws {
+    let lines = AuditLines()
+    let audit = try startRequest(mode) { line in
+      usleep(50_000)
+      return lines.append(line)
+    }
+    try await audit.noteSender(UserInfo(name: "ann", groups: []))
+    #expect(lines.events.map { $0["stage"] } == ["RequestReceived"])
+    _ = audit.finish(HTTPResponse(status: 200), isLongRunning: false)
+    try await audit.waitForDisk()
+    #expect(lines.events.map { $0["stage"] } == ["RequestReceived", "ResponseComplete"])
+  }
+
+  @Test("only the strict mode refuses a request whose event the disk refuses", arguments: AuditMode.allCases)
+  func fullDisk(mode: AuditMode) async throws {
+    let audit = try startRequest(mode) { _ in false }
+    var code = 200
+    do { try await audit.noteSender(UserInfo(name: "ann", groups: [])) } catch { code = error.code }
+    #expect(code == (mode == .blockingStrict ? 500 : 200))
+  }
+
   @Test("requests leave the events that kube-apiserver writes")
   func events() async throws {
     let (lines, directory) = (AuditLines(), TemporaryDirectory())

@@ -133,6 +133,7 @@ public final class KubeAPIServer: Sendable {
     /// What the audit log records, and where.
     public struct Audit: Sendable {
       public var policyFile: String
+      public var mode: AuditMode = .batch
       /// Appends one line, and says whether it could. It is called by one thread at a time, and may block.
       public var write: @Sendable (String) -> Bool
       public init(policyFile: String, write: @escaping @Sendable (String) -> Bool) {
@@ -213,7 +214,9 @@ public final class KubeAPIServer: Sendable {
     encryptionFile = EncryptionFile(configuration, logger: logger)
     let store = EncryptedStore(backend, keys: try encryptionFile.load(sharedIn: backend, pki: credentials.pki))
     self.store = store
-    auditLog = AuditLog(policy: nil, environment: environment, logger: logger) { [file = configuration.audit] line in
+    auditLog = AuditLog(
+      policy: nil, mode: configuration.audit?.mode ?? .batch, environment: environment, logger: logger
+    ) { [file = configuration.audit] line in
       file?.write(line) ?? true
     }
     access = try AccessKeeper(configuration, pki: credentials.pki, store: backend, logger: logger)

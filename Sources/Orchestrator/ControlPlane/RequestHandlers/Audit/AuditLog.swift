@@ -5,9 +5,10 @@ import Logging
 import Prometheus
 import Synchronization
 
-/// Writes audit events in their order, on a thread of its own, and hands them to the webhook. No request waits.
+/// Writes audit events in their order, on a thread of its own, and hands them to the webhook.
 ///
-/// When the queue is half full, new events lose their bodies. When it is full they are dropped, and counted.
+/// When the queue is full, new events are dropped, and counted. In the mode `batch`, nothing slows the requests down,
+/// so events already lose their bodies when the queue is half full.
 package final class AuditLog: Sendable {
   enum Limits {
     /// Maximum memory for queued events: enough for about 16,000 without bodies.
@@ -18,8 +19,11 @@ package final class AuditLog: Sendable {
     static let flushWait: Duration = .seconds(3)
   }
 
+  /// Yields whether the disk took an event. It ends without a value if the queue had no room for the event.
+  typealias Receipt = AsyncStream<Bool>
+
   private struct State {
-    var waiting: [AuditEvent] = []
+    var waiting: [(event: AuditEvent, receipt: Receipt.Continuation?)] = []
     /// The size of `waiting`, plus the events that the writer thread has taken and not yet written.
     var bytes = 0
     var events = 0
@@ -32,6 +36,7 @@ package final class AuditLog: Sendable {
   let policy: Replaceable<AuditPolicy> = Replaceable()
   private let webhook: AuditWebhook = AuditWebhook()
   let environment: ServerEnvironment
+  let mode: AuditMode
   private let write: @Sendable (String) -> Bool
   private let queueBytes: Int
   private let logger: Logger
@@ -40,10 +45,11 @@ package final class AuditLog: Sendable {
 
   /// - Parameter write: appends one line, and says whether it could. It may block.
   package init(
-    policy: AuditPolicy?, environment: ServerEnvironment, queueBytes: Int = Limits.queueBytes, logger: Logger,
-    write: @escaping @Sendable (String) -> Bool
+    policy: AuditPolicy?, mode: AuditMode = .batch, environment: ServerEnvironment, queueBytes: Int = Limits.queueBytes,
+    logger: Logger, write: @escaping @Sendable (String) -> Bool
   ) {
     self.policy.replace(by: policy)
+    self.mode = mode
     self.environment = environment
     self.queueBytes = queueBytes
     self.logger = logger
@@ -59,20 +65,27 @@ package final class AuditLog: Sendable {
     policy.current?.decide(info, by: user) ?? AuditPolicy.Decision()
   }
 
-  func record(_ event: AuditEvent) {
+  /// - Returns: nil in the mode `batch`.
+  @discardableResult func record(_ event: AuditEvent) -> Receipt? {
+    let receipt = mode == .batch ? nil : Receipt.makeStream()
+    let roomForBodies: Int = mode == .batch ? queueBytes / 2 : queueBytes
     let (isTaken, isFirst) = state.withLock { state -> (Bool, Bool) in
       var event = event
       state.events += 1
-      if state.bytes + event.bytes > queueBytes / 2, event.requestBody != nil || event.responseBody != nil {
+      if state.bytes + event.bytes > roomForBodies, event.requestBody != nil || event.responseBody != nil {
         event.dropBodies()
       }
       guard state.bytes + event.bytes <= queueBytes else { return (false, false) }
       state.bytes += event.bytes
-      state.waiting.append(event)
+      state.waiting.append((event, receipt?.continuation))
       return (true, state.waiting.count == 1)
     }
     if isFirst { thread.async { self.drain() } }
-    if !isTaken { noteLoss("events arrive faster than they can be written") }
+    if !isTaken {
+      noteLoss("events arrive faster than they can be written")
+      receipt?.continuation.finish()
+    }
+    return receipt?.stream
   }
 
   /// Waits until what was recorded is written, or for `Limits.flushWait`.
@@ -102,11 +115,13 @@ package final class AuditLog: Sendable {
       defer { state.waiting = [] }
       return state.waiting
     }
-    for event in events {
+    for (event, receipt) in events {
       let text = event.value.jsonString
       webhook.append(text) { self.noteWebhookFailure($0, lost: $1) }
-      if !write(text + "\n") { noteLoss("the audit log can't be written; is its disk full?") }
+      let isWritten: Bool = write(text + "\n")
+      if !isWritten { noteLoss("the audit log can't be written; is its disk full?") }
       state.withLock { $0.bytes -= event.bytes }
+      receipt?.yield(isWritten)
     }
   }
 

@@ -1,3 +1,4 @@
+import HTTP1Client
 import HTTPServer
 import KubeAPI
 import Synchronization
@@ -12,6 +13,8 @@ final class RequestAudit: Sendable {
     static let identifierBytes = 128
     /// Maximum total size of a request's annotations. Webhooks supply some of them.
     static let annotationBytes = 32 << 10
+    /// How long a request waits for a blocking log. Streams have no time limit of their own.
+    static let writeWait: Duration = .seconds(60)
   }
 
   /// The request that this task serves, for authenticators and admission. Nil where there is no audit log.
@@ -22,6 +25,8 @@ final class RequestAudit: Sendable {
     /// The response has begun, and its end is still to be recorded.
     var isOpen = false
     var annotationBytes = 0
+    /// For the newest event that a blocking log was given. The log writes events in order.
+    var receipt: AuditLog.Receipt?
   }
 
   private let log: AuditLog
@@ -47,12 +52,25 @@ final class RequestAudit: Sendable {
   /// False where the policy records nothing of this request: annotations that take work can be spared.
   var isRecorded: Bool { state.withLock { $0.event.decision.level != .none } }
 
-  func noteSender(_ user: UserInfo) {
+  /// - Throws: if a blocking log hasn't recorded the request, which then must not be handled.
+  func noteSender(_ user: UserInfo) async throws(StatusError) {
     state.withLock { state in
       state.event.user = user
       state.event.decision = log.decide(state.event.info, by: user)
     }
     record(.requestReceived)
+    if try await !waitForDisk(), log.mode == .blockingStrict { throw .internalError("failed to store audit event") }
+  }
+
+  /// Waits until a blocking log has tried to write the events so far.
+  ///
+  /// - Returns: false if the disk refused the last one.
+  /// - Throws: if the log hangs.
+  @discardableResult func waitForDisk() async throws(StatusError) -> Bool {
+    guard log.mode != .batch, let receipt = state.withLock({ $0.receipt.take() }) else { return true }
+    let outcome: Bool?? = await within(Limits.writeWait) { await receipt.first { _ in true } }
+    guard case let isWritten?? = outcome else { throw .timeout("the audit log has not recorded the request in time") }
+    return isWritten
   }
 
   func noteImpersonated(_ user: UserInfo, constraint: String? = nil) {
@@ -105,6 +123,8 @@ final class RequestAudit: Sendable {
       response.body = .stream { writer in
         defer { self.complete() }
         try await produce(writer)
+        self.complete()
+        try await self.waitForDisk()
       }
     case .upgrade(let framing, let serve):
       response.body = .upgrade(framing) { stream in
@@ -144,6 +164,6 @@ final class RequestAudit: Sendable {
     guard event.decision.level != .none, !event.decision.omittedStages.contains(stage) else { return }
     event.stage = stage
     if stage != .requestReceived { event.time = log.environment.now() }
-    log.record(event)
+    if let receipt = log.record(event) { state.withLock { $0.receipt = receipt } }
   }
 }

@@ -80,7 +80,10 @@ package final class RequestRouter: Sendable {
       response = HTTPResponse(
         .timeout("request did not complete within the allotted timeout"), for: request)
     }
-    if let audit { response = audit.finish(response, isLongRunning: key.isLongRunning) }
+    if let audit {
+      response = audit.finish(response, isLongRunning: key.isLongRunning)
+      do { try await audit.waitForDisk() } catch { response = HTTPResponse(error, for: request) }
+    }
     response = await AnswerEncoding.encode(response, for: request)
     // What one user may read is no other's: nothing in between is to keep it.
     if !response.fields.contains("Cache-Control") {
@@ -118,7 +121,13 @@ package final class RequestRouter: Sendable {
       if !key.isLongRunning { try Self.checkTimeout(request) }
       let request = try WebSocketToken.moveToHeader(request)
       guard let sender = await authenticator.authenticate(request) else { throw unlessStarting(.unauthorized) }
-      audit?.noteSender(sender)
+      try await audit?.noteSender(sender)
+      if let node = sender.nodeName {
+        let reader: ObjectReader = nodeAuthorizer.reader
+        // A server that starts does not know the revocations yet. Its health is no secret.
+        if !reader.revocations.isLoaded, info.isResource { try await reader.waitForCache(.zero) }
+        if reader.revocations.isRevoked(sender) { throw WorkerRevocations.refusal(of: node) }
+      }
       var user = sender
       if let claim = try Impersonation.claim(of: request) {
         user = try await impersonate(claim, for: info, by: sender, audit)
