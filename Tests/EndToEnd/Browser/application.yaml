@@ -72,7 +72,11 @@ kind: NetworkPolicy
 metadata: {name: friends}
 spec:
   podSelector: {matchLabels: {app: site}}
-  ingress: [{from: [{podSelector: {matchLabels: {role: friend}}}], ports: [{port: http}]}]
+  ingress:
+  - from:
+    - podSelector: {matchLabels: {role: friend}}
+    - {namespaceSelector: {}, podSelector: {matchLabels: {k8s-app: martlet-ingress}}}
+    ports: [{port: http}]
 ---
 apiVersion: batch/v1
 kind: CronJob

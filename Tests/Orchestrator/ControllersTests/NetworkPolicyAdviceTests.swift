@@ -11,10 +11,11 @@ import Testing
     return NetworkPolicyAdvice(policy, namespaces: namespaces) { $0 == "shop" ? [pod] : [] }.findings.map(\.message)
   }
 
-  @Test func `what is there gets no advice, the name server included`() throws {
+  @Test func `what is there gets no advice, the name server and the Ingress included`() throws {
     let spec = """
       {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress", "Egress"],
-       "ingress": [{"from": [{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}], "ports": [{"port": "http"}]}],
+       "ingress": [{"from": [{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}], "ports": [{"port": "http"}]},
+                   {"from": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "martlet-ingress"}}}]}],
        "egress": [{"to": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}],
                    "ports": [{"port": "dns", "protocol": "UDP"}]}]}
       """

@@ -11,6 +11,10 @@ import X509
 
 /// Each test breaks one part of a working example shop. The browser tests compare the verdicts with real packets.
 @Suite struct TraceTests {
+  private static let fromIngress: String =
+    #"{"from": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "martlet-ingress"}}}]}"#
+  private static let earlierRelease: Value = ["containerRuntimeVersion": "crun://1", "kubeProxyVersion": "v1.37.0"]
+
   private struct Shop {
     var objects: [ObjectRead.Resource: [Value]] = [:]
     var forbidden: ObjectRead.Resource?
@@ -179,7 +183,7 @@ import X509
     }
     try await expect("Check Target port", "only 8080") { $0[.services]["spec"]["ports"][0]["targetPort"] = 80 }
     try await expect("Broken at Endpoints", "ready address") { $0.objects[.endpointslices] = [] }
-    try await expect("Broken at Network policy", "wall drops requests from node n2 to port 8080/TCP") {
+    try await expect("Broken at Network policy", "wall drops requests from node n1, n2 to port 8080/TCP") {
       try $0.isolate("Ingress", allowing: "")
     }
   }
@@ -198,7 +202,10 @@ import X509
       (#"{"from": [{"namespaceSelector": {"matchLabels": {"team": "other"}}}]}"#, "broken broken warning"),
       (#"{"from": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]}"#, "ok broken warning"),
       (#"{"from": [{"ipBlock": {"cidr": "192.0.2.0/24", "except": ["192.0.2.2/32"]}}]}"#, "broken broken warning"),
-      (#"{"from": [{"ipBlock": {"cidr": "10.1.0.0/16"}}]}"#, "warning ok warning"),
+      (#"{"from": [{"ipBlock": {"cidr": "10.1.0.0/16"}}]}"#, "ok ok warning"),
+      (#"{"from": [{"ipBlock": {"cidr": "192.0.2.2/32"}}]}"#, "broken broken warning"),
+      (#"{"from": [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["192.0.2.0/24"]}}]}"#, "broken ok warning"),
+      (Self.fromIngress, "ok broken warning"),
     ])
   func policies(rule: String, states: String) async throws {
     var shop = try Shop()
@@ -216,8 +223,42 @@ import X509
     var annotations: Value = ["martlet.io/cluster-dns": "10.96.0.0"]
     if isFlannel { annotations["flannel.alpha.coreos.com/backend-type"] = "vxlan" }
     shop.objects[.nodes]?[1]["metadata"]["annotations"] = annotations
-    try shop.isolate("Ingress", allowing: #"{"from": [{"ipBlock": {"cidr": "\#(block)"}}]}"#)
+    try shop.isolate("Ingress", allowing: #"{"from": [{"ipBlock": {"cidr": "\#(block)"}}]}, "# + Self.fromIngress)
     #expect(try await shop.trace().verdict.state.rawValue == state)
+  }
+
+  @Test func `the verdict names a site whose only node a policy refuses`() throws {
+    func finding(allowing rule: String, enforcer: Value = .null) throws -> String {
+      try survey {
+        $0.objects[.nodes]?.removeLast()
+        $0[.nodes]["metadata"]["annotations"] = [NodeView.policyEnforcerKey: enforcer]
+        try $0.isolate("Ingress", allowing: rule)
+      }[0]
+    }
+    #expect(try finding(allowing: "") == "NetworkPolicy wall")
+    #expect(try finding(allowing: Self.fromIngress) == "sound")
+    #expect(try finding(allowing: "", enforcer: "none") == "sound")
+    #expect(try finding(allowing: "", enforcer: "plugin") == "sound")
+  }
+
+  @Test func `a selector admits other nodes' Ingress only once all nodes are upgraded`() async throws {
+    try await expect("Broken at Network policy", "from node n2 to port 8080/TCP") {
+      $0.objects[.nodes]?[1]["status"]["nodeInfo"] = Self.earlierRelease
+      try $0.isolate("Ingress", allowing: Self.fromIngress)
+    }
+  }
+
+  @Test(arguments: [
+    ("", true), (#"{"from": [{"ipBlock": {"cidr": "192.0.2.2/32"}}]}"#, true), (Self.fromIngress, false),
+    (#"{"from": [{"ipBlock": {"cidr": "192.0.2.1/32"}}]}"#, false),
+  ])
+  func `an upgrade cuts off a site that only its own node served`(rule: String, isCutOff: Bool) throws {
+    var shop = try Shop()
+    try shop.isolate("Ingress", allowing: rule)
+    shop[.nodes]["metadata"]["namespace"] = .null
+    #expect(IngressCutOffs(shop.objects).cause(for: IngressView(shop[.ingresses])) == nil, "it is upgraded already")
+    shop[.nodes]["status"]["nodeInfo"] = Self.earlierRelease
+    #expect((IngressCutOffs(shop.objects).cause(for: IngressView(shop[.ingresses])) != nil) == isCutOff)
   }
 
   @Test(arguments: [

@@ -152,6 +152,41 @@ struct PolicyWorld {
     #expect((10..<100).contains(compilations))
   }
 
+  @Test(arguments: [
+    (#"{"podSelector": {}}"#, ""),
+    (#"{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}"#, ""),
+    (#"{"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "martlet-ingress"}}}"#, "1.1 1.255 2.255"),
+    (#"{"ipBlock": {"cidr": "192.0.2.0/24"}}"#, "1.1 1.255 2.1 2.255"),
+    (#"{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["192.0.2.2/32"]}}"#, "1.1 1.255"),
+    (#"{"ipBlock": {"cidr": "10.244.2.1/32"}}"#, "2.1 2.255"),
+    (#"{"ipBlock": {"cidr": "10.244.1.255/32"}}"#, "1.1 1.255"),
+  ])
+  func `a peer admits the Ingress and the gateways of these nodes`(peer: String, admitted: String) throws {
+    let nodes: [PolicyNode] = [1, 2].map { (number: Int) in
+      let address: Value = ["type": "InternalIP", "address": Value("192.0.2.\(number)")]
+      return PolicyNode(["spec": ["podCIDR": Value("10.244.\(number).0/24")], "status": ["addresses": [address]]])
+    }
+    let pod: Value = ["metadata": ["namespace": "shop"], "spec": ["nodeName": "n1"], "status": ["podIP": "10.244.1.2"]]
+    var compiler = PolicyCompiler(
+      pods: [try #require(PolicyPod(pod))], namespaces: [["metadata": ["name": "kube-system"]]], nodes: nodes,
+      node: "n1", podCIDR: CIDR("10.244.1.0/24"))
+    let spec: Value = try Value(json: #"{"policyTypes": ["Ingress"], "ingress": [{"from": [\#(peer)]}]}"#)
+    let fragment = compiler.compile(["metadata": ["namespace": "shop"], "spec": spec])
+    let rules: PolicyRules = compiler.join([try #require(fragment)])
+    let allowances = try #require(rules.sides[.ingress]?.isolated.values.first)
+    let found: [String] = try ["1.1", "1.255", "2.1", "2.255"].filter { text in
+      let address: IPAddress = try #require(IPAddress("10.244." + text))
+      return allowances.contains { allowance in
+        switch allowance.peer {
+        case .anybody: true
+        case .pods(let set): rules.podSets[set]?.contains(address) == true
+        case .addresses(let ranges): ranges.contains { $0.contains(address) }
+        }
+      }
+    }
+    #expect(found.joined(separator: " ") == admitted)
+  }
+
   @Test func `ranges reach the ends of the address space`() {
     let all: ClosedRange<UInt32> = 0...UInt32.max
     #expect(all.subtracting([20...UInt32.max, 0...9]) == [10...19])

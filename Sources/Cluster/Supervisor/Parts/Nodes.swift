@@ -30,6 +30,12 @@ final class Nodes: Part {
     (self.shape, self.processes, self.access, self.networks) = (shape, processes, access, networks)
   }
 
+  /// Whether the nodes' proxies write the rules of network policies.
+  private var enforcesPolicies: Bool {
+    shape.options.value(of: "--network-policy", for: "proxy") != "false"
+      && shape.options.value(of: "--proxy-mode", for: "proxy") != "userspace"
+  }
+
   func start() async throws {
     try importImages()
     let api = try access.client()
@@ -41,7 +47,8 @@ final class Nodes: Part {
     }
     for node in shape.nodes {
       let network = networks.namespaces[node.name].map(ManagedProcess.Network.joined) ?? .machine
-      var parts = [shape.proxyArguments(node), shape.agentArguments(node), shape.handoverArguments("dns", node)]
+      let agent: [String] = shape.agentArguments(node) + ["--wait-for-network-policy=\(enforcesPolicies)"]
+      var parts = [shape.proxyArguments(node), agent, shape.handoverArguments("dns", node)]
       if !shape.options.flags.noIngress { parts.append(shape.handoverArguments("ingress", node)) }
       for arguments in parts {
         // The agent needs no notify socket: it reports readiness through its Node object.
@@ -108,12 +115,12 @@ final class Nodes: Part {
     for node in shape.nodes { _ = try? await api.patch(.nodes, name: node.name, .merge, patch) }
   }
 
-  /// Publishes the ports that Services must not take, and whether a plug-in enforces the policies.
+  /// Publishes the ports that Services must not take, and who enforces the policies if the proxy doesn't.
   private func announceReservedPorts(_ api: APIClient) async {
     for node in shape.nodes {
       var patch = MachinePorts.patch(announcing: shape.reservedPorts(of: node))
-      let isLeftToPlugin: Bool = shape.options.flags.noNetworkPolicy && shape.network.usesCNI
-      patch["metadata"]["annotations"].set(NodeView.policyEnforcerKey, to: isLeftToPlugin ? "plugin" : .null)
+      let otherEnforcer: Value = shape.network.usesCNI ? "plugin" : "none"
+      patch["metadata"]["annotations"].set(NodeView.policyEnforcerKey, to: enforcesPolicies ? .null : otherEnforcer)
       do { try await api.patch(.nodes, name: node.name, .merge, patch) } catch {
         say(
           "warning: cannot publish the ports of node {node}, so Services may take them on other machines: {error}",

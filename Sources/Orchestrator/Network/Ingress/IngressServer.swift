@@ -58,6 +58,8 @@ public struct IngressServer: Sendable {
     options: Options, client: APIClient, log: Logger
   ) async throws {
     let (chain, key) = try Self.defaultCertificate()
+    var settings: ProxyServer.Settings = settings
+    settings.backendMark = BuiltInIngress.packetMark
     proxy = try await ProxyServer(settings, chain: chain, key: key, log: log)
     watcher = RouteWatcher(options, client: client, log: log)
     self.ports = ports

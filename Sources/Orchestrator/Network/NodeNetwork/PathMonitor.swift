@@ -31,7 +31,8 @@ public actor PathMonitor {
 
   private let settings: NetworkSettings
   private let client: APIClient
-  private let informer: Informer
+  /// All nodes, for others in the agent too. The monitor runs it.
+  public nonisolated let informer: Informer
   private let logger: Logger
   private let files: PathFiles = PathFiles()
   private let surveyDue: Signal = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
@@ -43,6 +44,7 @@ public actor PathMonitor {
   private var schedule: ProbeSchedule = ProbeSchedule()
   private var prober: Prober
   private var routes: PodRoutes
+  private var externalPaths: ExternalPaths
   /// This node with its current options. Probing is turned off here while the node is unable to probe.
   private var own: ClusterNode
   /// The cluster's nodes; nil until they have been listed from the API. Until then the previous agent's routes are
@@ -60,6 +62,7 @@ public actor PathMonitor {
     informer = Informer(.nodes, client: client, log: logger)
     inherited = Set((PathFiles().report()?.paths ?? []).filter { $0.state == .down }.map(\.node))
     prober = Prober(settings)
+    externalPaths = ExternalPaths(settings.options.external)
     routes = PodRoutes(settings, files: PathFiles())
   }
 
@@ -170,7 +173,8 @@ public actor PathMonitor {
   private func announce(by announcer: PathAnnouncer) async {
     var announcer = announcer
     for await _ in announcementDue.stream {
-      guard let report else { continue }
+      // The options aren't complete until the nodes have been listed.
+      guard let report, own.options?.external != nil else { continue }
       let lost = lastingLosses.intersection(Witnesses(nodes ?? []).watched(by: own.name))
       await announcer.announce(report, options: own.options, witnessing: lost)
     }
@@ -186,6 +190,7 @@ public actor PathMonitor {
       let others = nodes.filter {
         $0.name != own.name && $0.addresses.first.map { !local.contains($0) && !$0.isLoopback } == true
       }
+      externalPaths.follow(nodes, own: own.name)
       own.options?.probes = settings.options.probes && prober.answersPings
       do { if !others.isEmpty, own.options?.probes == true { try prober.prepare() } } catch {
         own.options?.probes = false
@@ -194,6 +199,7 @@ public actor PathMonitor {
       do { problems += try route(to: others, linkMTU: linkMTU) } catch {
         problems.append(.init(reason: "RouteFailed", cause: "\(error)", remedy: "check this machine's routes and disk"))
       }
+      own.options?.external = externalPaths.use
     }
     var mtu = schedule.paths.values.compactMap(\.mtu).reduce(linkMTU, min)
     if let fixed = settings.podMTU, fixed > mtu {
@@ -221,11 +227,14 @@ public actor PathMonitor {
 
   private func route(to others: [ClusterNode], linkMTU: Int) throws -> [PathReport.Problem] {
     let table = try RouteTable(podCIDRs: routes.recorded.union(others.flatMap(\.podCIDRs)))
+    externalPaths.learn(from: schedule.paths.values)
     let peers = others.flatMap { node in
-      node.podCIDRs.filter { block in own.podCIDRs.contains { $0.isV6 == block.isV6 && !$0.overlaps(block) } }
-        .compactMap { Peer($0, of: node, from: own, linkMTU: linkMTU, hop: table.hop) }
+      let use = externalPaths.use(towards: node)
+      return node.podCIDRs.filter { block in own.podCIDRs.contains { $0.isV6 == block.isV6 && !$0.overlaps(block) } }
+        .compactMap { Peer($0, of: node, from: own, linkMTU: linkMTU, external: use, hop: table.hop) }
     }
     schedule.setPeers(peers, tunnelled: table.podCIDRs(by: settings.tunnel))
+    externalPaths.settle(with: schedule.paths.values)
     if !peers.isEmpty { pathsAppeared.raise() }
     return try routes.apply(Array(schedule.paths.values), to: table, isGuarded: isGuarded)
   }

@@ -1,3 +1,4 @@
+import IngressRules
 import KubeAPI
 import Primitives
 
@@ -7,6 +8,8 @@ struct PolicyHops {
     case anybody
     /// The built-in Ingress, which calls pods from every node.
     case nodes
+    /// The built-in Ingress on each pod's own node, as it will be when that node leaves its earlier release.
+    case upgradedIngress
     case pod(PodView)
   }
 
@@ -16,6 +19,13 @@ struct PolicyHops {
     let transport: String
 
     var text: String { "port \(port)/\(transport) of \(pod.name)" }
+  }
+
+  /// A node whose Ingress controller a pod doesn't admit.
+  private struct Refusal {
+    let name: String
+    /// Whether the pod admits it on paths where its source is the node's gateway.
+    let byGateway: Bool
   }
 
   /// The policies that select a pod in one direction, none of which opens the port to everybody.
@@ -48,11 +58,15 @@ struct PolicyHops {
     }
   }
 
+  static let incomingName: String = "Network policy"
   private static let namespaceName: String = "kubernetes.io/metadata.name"
   /// The pod that stands in for cluster DNS when policies are evaluated.
   private static let nameServer: PodView = PodView([
     "metadata": ["namespace": "kube-system", "labels": ["k8s-app": "kube-dns"]],
     "spec": ["containers": [["ports": [["name": "dns", "containerPort": 53, "protocol": "UDP"]]]]],
+  ])
+  private static let ingressController: PodView = PodView([
+    "metadata": ["namespace": Value(BuiltInIngress.namespace), "labels": BuiltInIngress.labels]
   ])
 
   private static let lookup: Target = Target(pod: nameServer, port: 53, transport: "UDP")
@@ -102,14 +116,14 @@ struct PolicyHops {
 
   /// Calico and Cilium enforce policies also on a machine without `--no-network-policy`.
   private static func leavesPoliciesToPlugin(_ node: Value) -> Bool {
-    AnyObjectView(node).annotations.has(NodeView.policyEnforcerKey)
+    AnyObjectView(node).annotations[NodeView.policyEnforcerKey] == "plugin"
       || AnyObjectView(node).conditions.contains { ["CalicoIsUp", "CiliumIsUp"].contains($0["reason"].string) }
   }
 
   func hops(to targets: [Target]) -> [Hop] {
     guard !targets.isEmpty else { return [] }
-    let incoming = Hop("Network policy") {
-      var verdicts: [String: [(name: String, byGateway: Bool)]] = [:]
+    let incoming = Hop(Self.incomingName) {
+      var verdicts: [String: [Refusal]] = [:]
       return try worst(targets.compactMap { try ingress($0, &verdicts) }, of: targets.count)
         ?? Hop(.ok, "No policy drops these connections at the pods.")
     }
@@ -138,7 +152,7 @@ struct PolicyHops {
   /// Nil if the target admits the source.
   ///
   /// - Parameter refused: a cache of the nodes that each list of peers doesn't admit. Replicas share an entry.
-  private func ingress(_ target: Target, _ refused: inout [String: [(name: String, byGateway: Bool)]]) throws -> Hop? {
+  private func ingress(_ target: Target, _ refused: inout [String: [Refusal]]) throws -> Hop? {
     guard let isolation = try isolation(of: target.pod, isEgress: false, target) else { return nil }
     switch source {
     case .anybody:
@@ -149,29 +163,81 @@ struct PolicyHops {
       let isOwnNode = Self.usesHostNetwork(client) && client.nodeName == target.pod.nodeName
       if try client.key == target.pod.key || isOwnNode || admits(isolation, client) { return nil }
       return isolation.hop(.broken, "drop", "connections from \(client.key) to \(target.text)")
-    case .nodes:
-      let (nodes, isWhole) = try readings.sample(.nodes)
-      let key = Value.array(isolation.peers).jsonString
-      let all = refused[key] ?? nodes.compactMap { refusal(of: $0, by: isolation.peers) }
-      refused[key] = all
-      let others = all.filter { $0.name != target.pod.nodeName }
-      if others.isEmpty, !isWhole {
-        throw Unread(cause: "the first \(nodes.count) nodes are allowed, but there are more")
-      }
-      if others.isEmpty { return doubt(about: nodes, isolation, target) }
-      let byGateway = others.allSatisfy(\.byGateway)
-      return isolation.hop(
-        byGateway ? .warning : .broken, "drop",
-        "requests from node \(listed(others.map(\.name))) to \(target.text)\(byGateway ? ", unless they go by VXLAN" : "")",
-        advice: " The Ingress connects from the nodes' addresses: allow them with an ipBlock.")
+    case .nodes, .upgradedIngress: return try controller(reaching: target, isolation, &refused)
     }
   }
 
-  private func refusal(of node: Value, by peers: [Value]) -> (name: String, byGateway: Bool)? {
-    let own = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }.map { $0["address"] }
-    if Self.admits(peers, address(among: own)) { return nil }
-    let gateway = (NodeView(node).flannelAddresses + Self.gateways(of: node)).first { $0.isV6 == isV6 }
-    return (AnyObjectView(node).name, Self.admits(peers, gateway))
+  // MARK: The Ingress controller
+
+  /// Nil if the target admits the controllers of all nodes.
+  private func controller(
+    reaching target: Target, _ isolation: Isolation, _ refused: inout [String: [Refusal]]
+  ) throws -> Hop? {
+    let (sample, isWhole) = try readings.sample(.nodes)
+    let nodes: [NodeView] = sample.map(NodeView.init)
+    let home: NodeView? =
+      try nodes.first { $0.name == target.pod.nodeName } ?? readings.get(.nodes, target.pod.nodeName).map(NodeView.init)
+    if home?.annotations[NodeView.policyEnforcerKey] == "none" { return nil }
+    let isSelected: Bool = try admits(isolation, Self.ingressController)
+    let isUpgraded: Bool = !nodes.contains(where: \.hasEarlierRelease)
+    var refusals: [Refusal] = []
+    // Calico and Cilium, like earlier releases, let a node reach its own pods.
+    if let home, !Self.leavesPoliciesToPlugin(home.object), isAfterUpgrade == home.hasEarlierRelease,
+      let own: Refusal = refusal(of: home, by: isolation.peers, isSelected: isSelected, hasOwnSource: true),
+      !own.byGateway
+    {
+      refusals.append(own)
+    }
+    if !isAfterUpgrade {
+      let key: String = Value.array(isolation.peers).jsonString
+      let all: [Refusal] =
+        refused[key]
+        ?? nodes.compactMap { refusal(of: $0, by: isolation.peers, isSelected: isSelected, hasOwnSource: isUpgraded) }
+      refused[key] = all
+      refusals += all.filter { $0.name != target.pod.nodeName }
+    }
+    if refusals.isEmpty, !isWhole, !isAfterUpgrade {
+      throw Unread(cause: "the first \(nodes.count) nodes are allowed, but there are more")
+    }
+    if refusals.isEmpty { return doubt(about: sample, isolation, target) }
+    let byGateway: Bool = refusals.allSatisfy(\.byGateway)
+    let advice: String =
+      if home.map(BuiltInIngress.sources)?.isEmpty != false {
+        "With CNI plug-ins the Ingress connects from the nodes' addresses: allow them with an ipBlock."
+      } else if isSelected {
+        "A selector admits the Ingress of other nodes only once all nodes are upgraded."
+      } else {
+        "Allow the Ingress as a pod of \(BuiltInIngress.namespace) with the label "
+          + "\(LabelSelector(labels: BuiltInIngress.labels))."
+      }
+    let requests: String = "requests from node \(listed(refusals.map(\.name))) to \(target.text)"
+    return isolation.hop(
+      byGateway ? .warning : .broken, "drop", requests + (byGateway ? ", unless they go by VXLAN" : ""),
+      advice: " " + advice)
+  }
+
+  private var isAfterUpgrade: Bool { if case .upgradedIngress = source { true } else { false } }
+
+  /// Nil if the peers admit a node's controller, or the node has none.
+  ///
+  /// - Parameters:
+  ///   - isSelected: whether a selector of the peers matches the controller.
+  ///   - hasOwnSource: whether policies can distinguish the controller from its node, on the built-in network.
+  private func refusal(of node: NodeView, by peers: [Value], isSelected: Bool, hasOwnSource: Bool) -> Refusal? {
+    if case let ports = IngressPorts(node: node.object), ports.http == 0, ports.https == 0 { return nil }
+    let internals: [Value] = node.object["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
+    let own: IPAddress? = address(among: internals.map { $0["address"] })
+    if Self.admits(peers, own) { return nil }
+    // A block that excepts the node's address excepts all of its sources.
+    let others: [Value] = peers.filter { peer in
+      own.flatMap { CIDR(peer["ipBlock"]["cidr"].string ?? "")?.contains($0) } != true
+    }
+    let gateway: IPAddress? = (node.flannelAddresses + Self.gateways(of: node.object)).first { $0.isV6 == isV6 }
+    let byGateway: Bool = Self.admits(others, gateway)
+    guard hasOwnSource, let source = BuiltInIngress.sources(on: node).first(where: { $0.isV6 == isV6 }) else {
+      return Refusal(name: node.name, byGateway: byGateway)
+    }
+    return isSelected || byGateway || Self.admits(others, source) ? nil : Refusal(name: node.name, byGateway: false)
   }
 
   /// An add-on other than flannel may send from any address of the node's pod CIDR.

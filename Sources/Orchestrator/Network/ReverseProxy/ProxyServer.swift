@@ -25,6 +25,8 @@ public final class ProxyServer: Sendable {
     public var proxyProtocolPeers: [CIDR] = []
     /// Whether a request's header is dropped if its name has other characters than letters, digits and `-`.
     public var dropsAmbiguousHeaders: Bool = true
+    /// The ``PacketMark`` of connections to backends; nil for none.
+    public var backendMark: UInt32?
 
     public init() {}
   }

@@ -71,6 +71,7 @@ public struct ResourceType: Sendable, Hashable {
     GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "ServiceCIDR"), plural: "servicecidrs",
     isNamespaced: false)
   public static let endpointSlices = v1("discovery.k8s.io", "EndpointSlice", "endpointslices")
+  public static let networkPolicies: ResourceType = v1("networking.k8s.io", "NetworkPolicy", "networkpolicies")
   public static let disruptionBudgets = v1(
     "policy", "PodDisruptionBudget", "poddisruptionbudgets")
   public static let deployments = v1("apps", "Deployment", "deployments")

@@ -17,6 +17,7 @@ struct NetworkPolicyAdvice {
       "containers": [["ports": [["name": "dns", "protocol": "UDP"], ["name": "dns-tcp", "protocol": "TCP"]]]]
     ],
   ]
+  private static let ingressController: Value = ["metadata": ["labels": BuiltInIngress.labels]]
 
   private(set) var findings: [Finding] = []
 
@@ -40,7 +41,8 @@ struct NetworkPolicyAdvice {
         continue
       }
       func candidates(_ namespace: String) -> [Value] {
-        pods(namespace) + (direction == "egress" && namespace == "kube-system" ? [Self.nameServer] : [])
+        let standIn: Value = direction == "egress" ? Self.nameServer : Self.ingressController
+        return pods(namespace) + (namespace == "kube-system" ? [standIn] : [])
       }
       for (number, rule) in spec[direction].elements.enumerated() {
         let path = "spec.\(direction)[\(number)]"

@@ -6,15 +6,12 @@ import KubeClient
 struct NetworkPolicyController: Sendable {
   /// The delay before a policy is checked, so that pods and namespaces that are applied with it have time to appear.
   private static let grace = Duration.seconds(3)
-  private static let networkPolicies = ResourceType(
-    GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "NetworkPolicy"), plural: "networkpolicies",
-    isNamespaced: true)
 
   private let reconciler: Reconciler<ObjectKey>
 
   init(_ context: ControllerContext) {
     let queue = WorkQueue<ObjectKey>()
-    let policies = context.informer(Self.networkPolicies)
+    let policies = context.informer(.networkPolicies)
     let (pods, namespaces) = (context.informer(.pods), context.informer(.namespaces))
     reconciler = Reconciler(name: "network-policies", queue: queue, workers: 1, log: context.log) { key in
       guard let policy = policies.get(key) else { return }

@@ -1,6 +1,7 @@
 import Dispatch
 import HTTP1Client
 import IngressRules
+import KubeAPI
 import Logging
 import NIOCore
 import NIOSSL
@@ -86,6 +87,8 @@ actor AuthClient {
     let tls: TLSConfiguration = .client(verifies: verifies)
     var settings = HTTPConnectionPool.Settings(host: "\(address)", port: server.port, tls: server.isSecure ? tls : nil)
     settings.serverName = server.host
+    // Network policies must see these calls as the controller's too.
+    settings.adapter = { _ in PacketMark(BuiltInIngress.packetMark) }
     let pool = try HTTPConnectionPool(settings: settings)
     if pools.count >= Limits.servers { pools.popFirst()?.value.close() }
     pools[key] = pool

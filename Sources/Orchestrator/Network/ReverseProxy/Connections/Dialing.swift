@@ -39,8 +39,9 @@ extension ProxyLoop {
       .channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPIDLE)), value: 5)
       .channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPINTVL)), value: 2)
       .channelOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPCNT)), value: 3)
-      .channelInitializer { channel in
+      .channelInitializer { [mark = settings.backendMark] channel in
         channel.eventLoop.makeCompletedFuture {
+          if let mark { PacketMark.set(mark, on: channel) }
           let pipeline = channel.pipeline.syncOperations
           try pipeline.addHandler(DirectWriter())
           if let tls { try pipeline.addHandlers(tls.clientHandlers(for: nil)) }

@@ -1,5 +1,6 @@
 import KubeAPI
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// Resolves network policies for one node and one family. Source: Kubernetes, "Network Policies".
@@ -18,13 +19,16 @@ import Primitives
 /// clusters where it is a pod, so it counts as a pod `k8s-app=kube-dns` of `kube-system` with the ports `dns` and
 /// `dns-tcp`.
 ///
-/// **A starting pod** may send before its address is in the API. While an isolated pod of the node has no known
-/// address, every unknown address of the node's block is held to that pod's rules; with several such pods, to those of
-/// each.
+/// **The Ingress controller** is no pod either, and counts as one in the same way (``BuiltInIngress``). Its connections
+/// to this node's pods are judged before they get their source, and so by this node's gateway address.
+///
+/// **A starting pod** waits for its ``PolicyReceipt``, unless a kubelet starts it. Then it may send before its address is
+/// in the API. While an isolated pod of the node has no known address, every unknown address of the node's block is
+/// held to that pod's rules; with several such pods, to those of each.
 ///
 /// **Another node's traffic** arrives from that node's own address or from its gateway address, depending on a path
-/// that policies don't know. So an ingress `ipBlock` that has the node's address admits its gateway too, and one that
-/// excepts it excepts both.
+/// that policies don't know. So an ingress `ipBlock` that has the node's address admits its gateway and its Ingress
+/// controller too, and one that excepts it excepts them all.
 ///
 /// Left out: `hostNetwork` pods, whose traffic is treated as their node's.
 struct PolicyCompiler {
@@ -88,7 +92,7 @@ struct PolicyCompiler {
     pods: [PolicyPod], namespaces: [Value], nodes: [PolicyNode] = [], node: String, podCIDR: CIDR?,
     family: IPFamily = .v4
   ) {
-    for address in pods.compactMap({ $0.address(family) }) + nodes.flatMap(\.gateways) {
+    for address in pods.compactMap({ $0.address(family) }) + nodes.flatMap({ $0.gateways + $0.ingressSources }) {
       holders[address, default: 0] += 1
     }
     // A pod that has only the other family is not starting.
@@ -166,6 +170,7 @@ struct PolicyCompiler {
     var rules = PolicyRules()
     rules.podCIDR = podCIDR
     if fragments.isEmpty { return rules }
+    var directions: [Int: Set<String>] = [:]
     for fragment in fragments {
       rules.policies.insert(fragment.policy)
       rules.podSets.merge(fragment.podSets) { $1 }
@@ -180,12 +185,18 @@ struct PolicyCompiler {
       for (index, allowances) in allowed.sorted(by: { $0.key < $1.key }) {
         if let address = own[index].address(family) {
           side.isolated[address] = allowances
+          directions[index, default: []].insert(direction.rawValue)
         } else if !side.starting.contains(allowances) {
           side.starting.append(allowances)
         }
       }
       if !side.starting.isEmpty { rules.known = Set(own.compactMap { $0.address(family) }) }
       rules.sides[direction] = side
+    }
+    for (index, directions) in directions {
+      guard let address = own[index].address(family) else { continue }
+      let pod: String = "\(own[index].namespace)/\(own[index].name)"
+      rules.receipts.insert(PolicyReceipt(address: address, pod: pod, directions: directions))
     }
     return rules
   }
@@ -225,9 +236,14 @@ struct PolicyCompiler {
       for namespace in selection.namespaces {
         for (address, pod) in pods[namespace] ?? [:] where selector.matches(pod.labels) { addresses.insert(address) }
       }
+      if direction == .ingress, selection.namespaces.contains(BuiltInIngress.namespace),
+        selector.matches(BuiltInIngress.labels)
+      {
+        addresses.formUnion(nodes.flatMap(ingressAddresses))
+      }
     }
     let blocks = list.map { resolve($0["ipBlock"], nodes: direction == .ingress ? nodes : []) }
-    addresses.formUnion(blocks.flatMap(\.gateways))
+    addresses.formUnion(blocks.flatMap(\.aliases))
     var peers: [PolicyRules.Peer] = []
     if !selecting.isEmpty || !addresses.isEmpty {
       fragment.podSets[set] = addresses
@@ -243,26 +259,37 @@ struct PolicyCompiler {
     return namespaces.compactMap { selector.matches($0.value) ? $0.key : nil }
   }
 
-  /// An `ipBlock`'s address ranges, and the gateways that it also admits because it contains their nodes' addresses.
+  /// The sources by which this node's rules see a node's Ingress controller.
+  private func ingressAddresses(of node: PolicyNode) -> [IPAddress] {
+    let sources: [IPAddress] = node.ingressSources.filter { IPFamily($0) == family }
+    guard let podCIDR, sources.contains(podCIDR.last) else { return sources }
+    return sources + [podCIDR.gateway]
+  }
+
+  /// An `ipBlock`'s address ranges, and the nodes' aliases that it also admits because it contains another address of
+  /// their node.
   private func resolve(
     _ block: Value, nodes: [PolicyNode]
-  ) -> (ranges: [ClosedRange<IPAddress>], gateways: [IPAddress]) {
+  ) -> (ranges: [ClosedRange<IPAddress>], aliases: [IPAddress]) {
     guard let whole = CIDR(block["cidr"].string ?? "")?.range, IPFamily(whole.lowerBound) == family else {
       return ([], [])
     }
     let exceptions = block["except"].strings.compactMap { CIDR($0)?.range }
-    var (holes, gateways): ([ClosedRange<IPAddress>], [IPAddress]) = (exceptions, [])
+    func admits(_ address: IPAddress) -> Bool {
+      whole.contains(address) && !exceptions.contains { $0.contains(address) }
+    }
+    var holes: [ClosedRange<IPAddress>] = exceptions
+    var aliases: [IPAddress] = []
     for node in nodes {
-      guard let address = node.addresses.first(where: { whole.contains($0) }) else { continue }
-      for gateway in node.gateways where IPFamily(gateway) == family {
-        if exceptions.contains(where: { $0.contains(address) }) {
-          holes.append(gateway...gateway)
-        } else if !whole.contains(gateway) || exceptions.contains(where: { $0.contains(gateway) }) {
-          gateways.append(gateway)
-        }
+      let gateways: [IPAddress] = node.gateways.filter { IPFamily($0) == family }
+      let ingress: [IPAddress] = ingressAddresses(of: node)
+      if let address = node.addresses.first(where: { whole.contains($0) }) {
+        if admits(address) { aliases += gateways + ingress } else { holes += (gateways + ingress).map { $0...$0 } }
+      } else if (gateways + ingress).contains(where: admits) {
+        aliases += ingress
       }
     }
-    return (whole.subtracting(holes), gateways)
+    return (whole.subtracting(holes), aliases.filter { !admits($0) })
   }
 
   // MARK: Ports

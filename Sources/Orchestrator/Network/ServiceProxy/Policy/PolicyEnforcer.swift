@@ -28,10 +28,6 @@ public final class PolicyEnforcer: Sendable {
     static let eventCharacters = 600
   }
 
-  private static let networkPolicies = ResourceType(
-    GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: "NetworkPolicy"), plural: "networkpolicies",
-    isNamespaced: true)
-
   private let nodeName: String
   private let hasNftables: Bool
   private let client: APIClient
@@ -54,7 +50,7 @@ public final class PolicyEnforcer: Sendable {
     self.client = client
     self.log = log
     events = EventRecorder(client: client, component: "network-policy-controller", host: nodeName, log: log)
-    policies = Informer(Self.networkPolicies, client: client, log: log)
+    policies = Informer(.networkPolicies, client: client, log: log)
     nodes = Informer(.nodes, client: client, fieldSelector: FieldSelector.text(name: nodeName), log: log)
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
@@ -68,7 +64,7 @@ public final class PolicyEnforcer: Sendable {
     await withTaskGroup(of: Void.self) { group in
       group.addTask { [client, log] in
         let without = "this proxy enforces no network policy"
-        if await client.waitUntilAllowed(toList: Self.networkPolicies, without: without, log: log) {
+        if await client.waitUntilAllowed(toList: .networkPolicies, without: without, log: log) {
           await self.policies.run()
         }
       }
@@ -156,7 +152,7 @@ public final class PolicyEnforcer: Sendable {
       (plans, subjects) = ([:], nil)
       return DualPolicyRules()
     }
-    let current = subjects ?? PolicySubjects(client: client, log: log) { [signal] in signal.yield() }
+    let current = subjects ?? PolicySubjects(node: nodeName, client: client, log: log) { [signal] in signal.yield() }
     subjects = current
     let node = nodes.list().first ?? .null
     let isCurrent: Bool =

@@ -8,6 +8,8 @@ struct PolicyNode: Equatable, Sendable {
   var addresses: [IPAddress]
   /// The source by VXLAN, and through a ClusterIP.
   var gateways: [IPAddress]
+  /// The source of its Ingress controller, once all nodes are upgraded.
+  var ingressSources: [IPAddress]
   /// Where its cluster DNS is, if not at its gateway. The same on all such nodes.
   var nameServer: IPAddress?
 
@@ -15,6 +17,7 @@ struct PolicyNode: Equatable, Sendable {
     addresses = node["status"]["addresses"].elements.filter { $0["type"] == "InternalIP" }
       .compactMap { IPAddress($0["address"].string ?? "") }
     gateways = CIDR.allAssigned(to: node).map(\.gateway) + NodeView(node).flannelAddresses
+    ingressSources = BuiltInIngress.sources(on: NodeView(node))
     nameServer = NameServerLink.address(of: node)
   }
 }

@@ -1,4 +1,5 @@
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// What one node lets its pods send and receive in one family: network policies with their selectors resolved.
@@ -48,12 +49,14 @@ struct PolicyRules: Equatable, Sendable {
   }
 
   var sides: [Direction: Side] = [:]
-  /// The addresses of the pods that a rule's selectors match, on any node, and the gateways that it admits.
+  /// The addresses of the pods that a rule's selectors match, on any node, and the nodes' aliases that it admits.
   var podSets: [String: Set<IPAddress>] = [:]
   /// For each named port, the addresses and port numbers of the pods that declare it.
   var portSets: [String: Set<ServicePort.Target>] = [:]
   /// The addresses of this node's pods; empty unless one is starting.
   var known: Set<IPAddress> = []
+  /// One for each isolated pod whose address is known.
+  var receipts: Set<PolicyReceipt> = []
   var podCIDR: CIDR?
   /// The policies that select a pod of this node, as `namespace/name`.
   var policies: Set<String> = []

@@ -1,4 +1,6 @@
+import KubeAPI
 import Netfilter
+import NodeNetwork
 import Primitives
 
 /// Prints policy rules as programs for `nft -f`, each of which the kernel takes as a whole or not at all.
@@ -8,20 +10,23 @@ import Primitives
 ///   chain forward ──▶ map outOf: the sender   ──▶ chain out-ADDRESS: returns what is allowed, drops the rest
 ///                 ──▶ map into:  the receiver ──▶ chain in-ADDRESS:  the same
 ///   chain input   ──▶ map outOf                   pods that call their own node
+///   chain output  ──▶ map into                    the node's own Ingress controller, by its packets' mark
 ///   chain out-starting, in-starting               addresses of the node's block that no known pod has
 ///   set   from-…, to-…, port-…                    the pods that a rule selects; ports by name
+///   set   isolated                                the pods whose rules are here (``PolicyReceipt``)
 /// table bridge martlet-policy                     no frame passes from one pod to another
 /// ```
 ///
 /// Pods send everything to their gateway, so the forward hook sees two neighbours' packets too, with or without
-/// br_netfilter. It comes after a service's address is replaced and before masquerading: it sees both real ends. What
-/// the node itself sends passes neither hook. An established connection leaves at the first rule. A new one costs a
-/// look-up for each end, and one or two for each rule that concerns its pods, however many pods there are.
+/// br_netfilter. It comes after a service's address is replaced and before masquerading: it sees both real ends. Of
+/// what the node itself sends, only the Ingress controller's connections are judged. An established connection leaves
+/// at the first rule. A new one costs a look-up for each end, and one or two for each rule that concerns its pods,
+/// however many pods there are.
 ///
 /// The bridge's table closes the ways around the gateway: broadcasts, IPv6's link-local addresses, and a family of
 /// which the node has no pod CIDR.
 enum PolicyScript {
-  static func table(_ family: IPFamily) -> String { "\(family) martlet-policy" }
+  static func table(_ family: IPFamily) -> String { "\(family) \(PolicyReceipt.table)" }
   static let bridgeTable = "bridge martlet-policy"
   /// IPv6's ARP, without which an isolated pod would lose its gateway.
   private static let neighbourDiscovery: String = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
@@ -72,6 +77,11 @@ enum PolicyScript {
       "add rule \(table) input ct state established,related accept",
       "add rule \(table) input \(ip) saddr vmap @outOf",
       "add rule \(table) input jump out-starting",
+      "add chain \(table) output { type filter hook output priority 10 ; }",
+      "add rule \(table) output meta mark and 0x\(String(BuiltInIngress.packetMark, radix: 16)) == 0 accept",
+      "add rule \(table) output ct state established,related accept",
+      "add rule \(table) output \(ip) daddr vmap @into",
+      "add rule \(table) output jump in-starting",
     ]
     return lines + (ip == .v6 ? ["insert rule \(table) input \(neighbourDiscovery)"] : [])
   }
@@ -119,6 +129,8 @@ enum PolicyScript {
         sets[word(name)] = ip.addressType
         elements[word(name)] = Set(addresses.map(\.description))
       }
+      sets[PolicyReceipt.set] = ip.addressType
+      elements[PolicyReceipt.set] = Set(rules.receipts.map(\.element))
       for (name, targets) in rules.portSets {
         sets[word(name)] = "\(ip.addressType) . inet_service"
         elements[word(name)] = Set(targets.map { "\($0.address) . \($0.port)" })

@@ -1,6 +1,8 @@
+import HostEnvironment
 import KubeAPI
 import KubeClient
 import Logging
+import Primitives
 import Synchronization
 
 /// The cluster's pods, namespaces and nodes, watched for as long as this object lives. Use it from one task only.
@@ -9,7 +11,12 @@ final class PolicySubjects {
     let keys = Mutex<Set<ObjectKey>>([])
     /// Whether a namespace or a node has changed since the last snapshot, or there was none.
     let isPending: Atomic<Bool> = Atomic(true)
+    /// This node's pods that were deleted before they had ended, by their addresses.
+    let departed: Mutex<[[IPAddress]: (pod: PolicyPod, time: MonotonicTime)]> = Mutex([:])
   }
+
+  /// A pod that is deleted by force runs on for its grace period, so it stays isolated for at least this long.
+  private static let departure: Duration = .seconds(600)
 
   private let podInformer: Informer
   private let namespaceInformer: Informer
@@ -20,13 +27,14 @@ final class PolicySubjects {
   private var pods: [ObjectKey: PolicyPod]?
 
   /// - Parameter changed: called after each change that policies can see.
-  init(client: APIClient, log: Logger, changed: @escaping @Sendable () -> Void) {
+  init(node: String, client: APIClient, log: Logger, changed: @escaping @Sendable () -> Void) {
     let changes = Changes()
     self.changes = changes
     podInformer = Informer(.pods, client: client, log: log)
     namespaceInformer = Informer(.namespaces, client: client, log: log)
     nodeInformer = Informer(.nodes, client: client, log: log) { node in
-      ["metadata": node["metadata"], "spec": node["spec"], "status": ["addresses": node["status"]["addresses"]]]
+      let status: Value = ["addresses": node["status"]["addresses"], "nodeInfo": node["status"]["nodeInfo"]]
+      return ["metadata": node["metadata"], "spec": node["spec"], "status": status]
     }
     nodeInformer.addHandler { change in
       if case .updated(let old, let new) = change, PolicyNode(old) == PolicyNode(new) { return }
@@ -35,6 +43,11 @@ final class PolicySubjects {
     }
     podInformer.addHandler { change in
       if case .updated(let old, let new) = change, PolicyPod(old) == PolicyPod(new) { return }
+      if change.isDeletion, var pod = PolicyPod(change.object), pod.node == node, !pod.addresses.isEmpty {
+        // As the oldest pod, it yields its address to any other.
+        pod.createdAt = ""
+        changes.departed.withLock { [pod] in $0[pod.addresses] = (pod, MonotonicTime.now) }
+      }
       changes.keys.withLock { _ = $0.insert(ObjectKey(change.object)) }
       changed()
     }
@@ -73,6 +86,15 @@ final class PolicySubjects {
     }
     _ = takePodChanges()
     let nodes = nodeInformer.unordered().map { PolicyNode($0) }
-    return (pods.map { Array($0.values) } ?? [], namespaceInformer.unordered(), nodes)
+    let present: [PolicyPod] = pods.map { Array($0.values) } ?? []
+    return (present + departedPods(), namespaceInformer.unordered(), nodes)
+  }
+
+  private func departedPods() -> [PolicyPod] {
+    let now: MonotonicTime = .now
+    return changes.departed.withLock { departed in
+      departed = departed.filter { now - $0.value.time < Self.departure }
+      return departed.values.map { $0.pod }
+    }
   }
 }

@@ -76,8 +76,8 @@ public enum BridgePlugin {
       // The netlink socket still belongs to the node's namespace. This thread's id identifies the pod's namespace.
       let thread = Disk.target(ofLink: "/proc/thread-self")?.split(separator: "/").last.flatMap { pid_t($0) }
       try node.createPair(
-        name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + lowest.bytes.suffix(4), mtu: UInt32(clamping: mtu),
-        inNamespaceOf: thread ?? -1)
+        name, peer: "eth0", peerHardwareAddress: PodNetwork.hardwareAddress(for: lowest),
+        mtu: UInt32(clamping: mtu), inNamespaceOf: thread ?? -1)
     }
     try attach(name, to: link["bridge"].string ?? "")
     var result: Value = ["interfaces": [["name": "eth0", "sandbox": Value(namespace)]]]

@@ -6,7 +6,7 @@ import Synchronization
 /// Gives each pod an address on the node's bridge.
 ///
 /// The first address of the node's block belongs to the bridge, which is the pods' gateway and by which
-/// the node itself reaches them; the last is the broadcast address; the others are the pods'. A pod's
+/// the node itself reaches them; the last is the source of the Ingress controller; the others are the pods'. A pod's
 /// cable ends here on the bridge and there in the pod's network namespace as `eth0`. When the namespace
 /// goes, the kernel removes the cable, so that nothing is left behind even if nobody cleans up.
 ///
@@ -116,6 +116,10 @@ public final class PodNetwork: Sendable {
   /// The name of a sandbox's end of the cable on the node.
   public static func linkName(_ id: SandboxID) -> String { "mt" + id.rawValue.prefix(12) }
 
+  /// A pod's MAC address. It is locally administered, and derived from the pod's lowest IP address, so that a
+  /// neighbour's stale entry stays right when that address passes on.
+  public static func hardwareAddress(for address: IPAddress) -> [UInt8] { [0x0A, 0x58] + address.bytes.suffix(4) }
+
   /// Connects the network namespace of `pid`. What is inside, the shim configures.
   func attach(_ id: SandboxID, pid: pid_t, address: IPAddress) throws {
     do {
@@ -127,10 +131,8 @@ public final class PodNetwork: Sendable {
       }
       var socket = try RouteSocket()
       let name = Self.linkName(id)
-      // Locally administered, and derived from the address: a neighbour's stale entry stays right when
-      // the address passes on.
       try socket.createPair(
-        name, peer: "eth0", peerHardwareAddress: [0x0A, 0x58] + address.bytes.suffix(4),
+        name, peer: "eth0", peerHardwareAddress: Self.hardwareAddress(for: address),
         mtu: mtu, inNamespaceOf: pid)
       guard let index = RouteSocket.index(of: name),
         let bridge = RouteSocket.index(of: settings.bridge)

@@ -37,6 +37,7 @@ extension Agent {
     if try removeBridge() {
       try await PathMonitor.remove(directory: settings.directory, bridge: runtime.settings.bridge)
       try await HostPortTable.removeTables()
+      await SourceGuard.removeTables(bridge: runtime.settings.bridge)
     }
     try await Disk.onThread { [services = runtime.settings.serviceBlocks] in
       try NameServerLink.create(services: services)

@@ -71,6 +71,7 @@ public enum NodeCleanup {
     try removeLinks(bridge: settings.bridge, sandboxes: sandboxes)
     if Disk.exists(settings.root) { try NameServerLink.remove() }
     try await PathMonitor.remove(directory: directory, bridge: settings.bridge)
+    if RouteSocket.index(of: settings.bridge) == nil { await SourceGuard.removeTables(bridge: settings.bridge) }
     guard !hasPodLinks, NftCommand.path != nil else { return }
     do {
       try await HostPortTable.removeTables()

@@ -172,8 +172,9 @@ struct NodeObject: Sendable {
         "machineID": Value(facts.machineID), "systemUUID": Value(facts.systemUUID ?? facts.machineID),
         "bootID": Value(facts.bootID), "kernelVersion": Value(facts.kernelVersion),
         "osImage": Value(facts.osImage), "containerRuntimeVersion": Value(runtimeVersion),
-        // By the second the cluster knows whether this build can follow it to a newer version.
-        "kubeletVersion": Value(version.gitVersion), "kubeProxyVersion": Value(KubernetesVersion.newest.gitVersion),
+        "kubeletVersion": Value(version.gitVersion),
+        // By this field the cluster knows whether this build can follow it to a newer version.
+        "kubeProxyVersion": Value(KubernetesVersion.newest.gitVersion + NodeView.releaseSuffix),
         "operatingSystem": "linux", "architecture": Value(facts.architecture),
       ],
       "images": listedImages,

@@ -78,6 +78,7 @@ extension PodWorker {
         try await environment.runtime.runPodSandbox(configuration)
       }
       lifecycle.sandboxCreated()
+      beginConfiningSources()
     } catch {
       announce(
         "FailedCreatePodSandBox", "Failed to create pod sandbox: \(error)", isWarning: true)

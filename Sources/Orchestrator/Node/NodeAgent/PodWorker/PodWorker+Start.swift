@@ -52,7 +52,8 @@ extension PodWorker {
   private func fetchInputs(of container: PodManifest.Container) async -> Inputs? {
     guard let image: Image = await image(container.image, container.pullPolicy, for: container),
       let volumeImages: [String: Image] = await findVolumeImages(of: container),
-      let sandbox: SandboxStatus = environment.runtime.pods(uid: pod.uid).last(where: \.isReady)
+      let sandbox: SandboxStatus = environment.runtime.pods(uid: pod.uid).last(where: \.isReady),
+      await awaitPolicies(for: container, in: sandbox)
     else { return nil }
     do {
       let variables: [(name: String, value: String)] = try await preparation.variables(
@@ -112,6 +113,7 @@ extension PodWorker {
       volumeImages = [:]
       return failed(container, "CreateContainerError", "\(error)")
     }
+    await environment.sourceGuard?.confine(sandbox)
     lifecycle.started(name)
     let isShort: Bool = environment.version().has(.shortContainerEvents)
     announce("Created", isShort ? "Container created" : "Created container: \(name)", container: name)
