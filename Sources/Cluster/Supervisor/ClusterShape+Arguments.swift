@@ -116,7 +116,11 @@ extension ClusterShape {
       "--allocate-node-cidrs", "--cluster-cidr", network.pods.flagValue,
       "--service-cluster-ip-range", network.services.flagValue,
       "--load-balancer-reserved-ports", reservedPortList, "--add-on-objects", addOnObjects,
-    ] + (index == 0 ? ["--manifests-dir", directory + "/manifests"] : []) + controlPlaneFlags(index)
+    ] + (index == 0 ? manifestFlags : []) + controlPlaneFlags(index)
+  }
+
+  private var manifestFlags: [String] {
+    ["--manifests-dir", directory + "/manifests"] + (nodes.first.map { ["--manifests-node", $0.name] } ?? [])
   }
 
   private var addOnObjects: String {

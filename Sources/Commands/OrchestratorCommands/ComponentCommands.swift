@@ -78,6 +78,9 @@ struct ControllersCommand: AsyncParsableCommand {
     help: "Directory of manifests to apply and keep applied. This instance applies them even if it isn't the leader.")
   var manifestsDir: String?
 
+  /// The Node of the machine that has the manifests. `martlet up` sets it.
+  @Option(help: .hidden) var manifestsNode: String?
+
   @Option(
     help: ArgumentHelp(
       "Objects to create because add-ons expect them, separated by commas: kube-dns (a Service), local-path (a "
@@ -116,7 +119,7 @@ struct ControllersCommand: AsyncParsableCommand {
     try await port.start("kube-controller-manager", usual: 10_257, metrics: metrics, client: client, log: log)
     // Not only by the leader: the folder is this machine's own.
     let manifests = manifestsDir.map { directory in
-      Task { await ManifestController(directory: directory, client: client, log: log).run() }
+      Task { await ManifestController(directory: directory, node: manifestsNode, client: client, log: log).run() }
     }
     defer { manifests?.cancel() }
     await component.runUntilStopped {

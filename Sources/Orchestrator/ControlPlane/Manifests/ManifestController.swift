@@ -12,7 +12,8 @@ import Primitives
 /// tick waits for a change of the folder or of those objects.
 ///
 /// Each control-plane machine runs one for its own folder, without an election: an operator's file must take effect on
-/// whichever machine it is put. `ManifestRecord` keeps the controllers from undoing each other's work.
+/// whichever machine it is put. `ManifestRecord` and `ManifestInventory` keep the controllers from undoing each other's
+/// work.
 public actor ManifestController {
   public enum Limits {
     /// The scan interval. A changed file is read only when it is the same at two consecutive ticks, because an editor
@@ -65,6 +66,9 @@ public actor ManifestController {
   /// Raised by the informers.
   private let objectChanged: WakeSignal = WakeSignal()
   private let client: APIClient
+  private let inventory: ManifestInventory
+  /// The files for which the inventory was last cleared of all others; nil until that has been done once.
+  private var inventoried: Set<String>?
   private let tick: Duration
   private let log: Logger
   private let events: EventRecorder
@@ -79,7 +83,10 @@ public actor ManifestController {
   private var unfinished: [String: Int] = [:]
   private var informers: [ResourceType: (informer: Informer, task: Task<Void, Never>)] = [:]
 
-  public init(directory: String, client: APIClient, tick: Duration = Limits.tick, log: Logger) {
+  /// - Parameter node: the name of this machine's Node, if it has one.
+  public init(directory: String, node: String? = nil, client: APIClient, tick: Duration = Limits.tick, log: Logger) {
+    inventory = ManifestInventory(
+      machine: node ?? "\(Machine.hostname):\(directory)", isNode: node != nil, client: client)
     let folder = ManifestFolder(path: directory)
     var first = folder.list()
     // Clear the problems so that the first tick sees them as new and logs them.
@@ -108,6 +115,7 @@ public actor ManifestController {
       guard isServed else { continue }
       ticks += 1
       readFolder()
+      await withdrawMissingFiles()
       let due: [String] = files.keys.sorted().filter { isDue($0) }
       await sync(due)
       keepInformers()
@@ -117,7 +125,7 @@ public actor ManifestController {
 
   /// Whether something may come due without an event.
   private var countsTicks: Bool {
-    !unfinished.isEmpty || informers.values.contains { !$0.informer.isSynced }
+    !unfinished.isEmpty || hasStaleInventory || informers.values.contains { !$0.informer.isSynced }
       || files.values.contains { $0.manifest != nil && ($0.dueTick != nil || $0.deletion != nil || $0.awaitsPruning) }
   }
 
@@ -221,6 +229,22 @@ public actor ManifestController {
 
   // MARK: Acting
 
+  /// The files that this machine has. A deleted one counts until its pruning begins, because it may come back.
+  private var presentFiles: [String: ManifestFolder.Version] {
+    listing.files.merging(files.mapValues(\.version)) { listed, _ in listed }
+  }
+
+  /// A folder that can't be read may still have its files.
+  private var hasStaleInventory: Bool {
+    listing.problems.isEmpty && listing.identities[""] != nil && inventoried != Set(presentFiles.keys)
+  }
+
+  private func withdrawMissingFiles() async {
+    guard hasStaleInventory else { return }
+    let present: [String: ManifestFolder.Version] = presentFiles
+    if (try? await inventory.withdraw(allBut: present)) != nil { inventoried = Set(present.keys) }
+  }
+
   /// Syncs the files together, phase by phase: the Namespaces and CustomResourceDefinitions of all files, then all
   /// other objects, then pruning.
   private func sync(_ names: [String]) async {
@@ -240,7 +264,9 @@ public actor ManifestController {
       guard var attempt = attempts[name] else { continue }
       do {
         // An object may be on its way into a file that is being written.
-        if unfinished.isEmpty { try await attempt.prune(except: wanted) }
+        if unfinished.isEmpty {
+          try await attempt.prune(except: wanted, inventory: inventory, isDeleted: files[name]?.deletion != nil)
+        }
         conclude(name, attempt)
       } catch {
         fail(name, error)
@@ -253,6 +279,11 @@ public actor ManifestController {
     guard let file = files[name], let manifest = file.manifest else { return nil }
     files[name]?.awaitsPruning = false
     do {
+      if file.deletion == nil {
+        try await inventory.publish(manifest, file: name, version: file.version)
+      } else {
+        try await inventory.withdraw(file: name)
+      }
       var attempt = try await ManifestSync(
         manifest, file: name, written: file.version.written, applied: file.applied, client: client)
       // Deleting a superseded file must not prune the objects of the file that is in effect.
@@ -267,7 +298,7 @@ public actor ManifestController {
       files[name]?.dueTick = ticks + Limits.longestPauseTicks
       let problem =
         """
-        \(name) is not applied from \(folder.path): a file of this name was written or deleted later, possibly on \
+        \(name) is not applied from \(folder.path): a file of this name was written later, possibly on \
         another machine. Make the files identical, or touch the one that should apply
         """
       noteRecovery(of: name)
@@ -285,13 +316,21 @@ public actor ManifestController {
       log.info("applied the manifest {details}", metadata: ["details": "\(message)"])
       events.record(attempt.stored, .normal, reason: "AppliedManifest", message: message)
     }
+    let isDeleted: Bool = files[name]?.deletion != nil
+    // A deleted file's objects are the other machine's to prune from now on, so they need no attention.
+    for message in (attempt.kept + (isDeleted ? attempt.held : [])).prefix(Limits.problems) {
+      log.notice("{details}", metadata: ["msg": "kept an object of a manifest", "details": "\(message)"])
+      events.record(attempt.stored, .normal, reason: "ManifestObjectKept", message: message)
+    }
     guard attempt.failures.isEmpty else { return retry(name, attempt.failures, record: attempt.stored) }
     noteRecovery(of: name)
     files[name]?.failedAttempts = 0
-    files[name]?.dueTick = attempt.conflicts.isEmpty ? nil : ticks + Limits.longestPauseTicks
-    files[name]?.awaitsPruning = attempt.hasLeftovers
-    tell(attempt.conflicts, of: name, reason: "ManifestSuperseded", record: attempt.stored)
-    if files[name]?.deletion != nil, !attempt.hasLeftovers { files[name] = nil }
+    let conflicts: [String] = attempt.conflicts + (isDeleted ? [] : attempt.held)
+    let awaitsPruning: Bool = attempt.hasLeftovers && !unfinished.isEmpty
+    files[name]?.dueTick = conflicts.isEmpty ? nil : ticks + Limits.longestPauseTicks
+    files[name]?.awaitsPruning = awaitsPruning
+    tell(conflicts, of: name, reason: "ManifestSuperseded", record: attempt.stored)
+    if isDeleted, !awaitsPruning { files[name] = nil }
   }
 
   private func fail(_ name: String, _ error: any Error) {

@@ -1,6 +1,6 @@
 import KubeAPI
 
-/// The cluster's record of a manifest file: which content is in effect, and which objects it created. It is stored as a
+/// The cluster's record of a manifest file: which content is in effect, and which objects it has. It is stored as a
 /// ConfigMap in kube-system.
 ///
 /// Machines may have different files with the same name. The file that was written last wins, and the others stand by:
@@ -9,10 +9,11 @@ import KubeAPI
 ///     machine b writes web.yaml at 10:05 ── the record says: b's content, 10:05 ── a stands by, and says so
 ///
 /// Every change of the recorded content increases `written`, so an unchanged file can win at most once, and the
-/// machines converge.
+/// machines converge. Only the deletion of a file resets `written`, so that a file which another machine still has
+/// takes over.
 struct ManifestRecord: Sendable, Equatable {
   static let namespace = "kube-system"
-  /// The label on records and on the objects that files create. Its value is the record's name.
+  /// The label on records and on the objects that files apply. Its value is the record's name.
   static let label = "martlet.io/manifest"
 
   /// The file's path below the folder.
@@ -36,7 +37,7 @@ struct ManifestRecord: Sendable, Equatable {
     leftovers = Self.references(in: data["leftovers"])
   }
 
-  private static func references(in text: Value) -> [ManifestReference] {
+  static func references(in text: Value) -> [ManifestReference] {
     guard let list = try? Value(json: text.string ?? "") else { return [] }
     return list.elements.compactMap { (entry: Value) -> ManifestReference? in
       guard let kind = GroupVersionKind(of: entry) else { return nil }
@@ -44,7 +45,7 @@ struct ManifestRecord: Sendable, Equatable {
     }
   }
 
-  private static func text(of references: [ManifestReference]) -> Value {
+  static func text(of references: [ManifestReference]) -> Value {
     let list = references.map { (object: ManifestReference) -> Value in
       [
         "apiVersion": Value(object.kind.apiVersion), "kind": Value(object.kind.kind),

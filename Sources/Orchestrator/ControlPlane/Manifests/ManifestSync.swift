@@ -27,8 +27,6 @@ struct ManifestSync: Sendable {
   /// Another machine has written the record since this attempt read it.
   struct Superseded: Error {}
 
-  private static let fieldManager = "martlet-manifests"
-
   private let client: APIClient
   private let file: String
   private let manifest: Manifest
@@ -47,6 +45,10 @@ struct ManifestSync: Sendable {
   /// How many objects were made or changed.
   private(set) var changed = 0
   private(set) var pruned = 0
+  /// Messages about the objects that left the file, and stay for good.
+  private(set) var kept: [String] = []
+  /// Messages about the objects that left the file, and stay while another machine's file of this name has them.
+  private(set) var held: [String] = []
 
   /// Reads the file's record. It writes nothing yet.
   init(
@@ -151,9 +153,17 @@ struct ManifestSync: Sendable {
     var value = object.value
     value["metadata"]["labels"][ManifestRecord.label] = Value(ManifestRecord.name(ofFile: file))
     if !type.isNamespaced { value["metadata"].remove("namespace") }
-    let result = try await client.apply(
-      type, namespace: reference.namespace, name: reference.name, value,
-      manager: Self.fieldManager)
+    // A file that was exported from a cluster has the origin of another object.
+    if value["metadata"]["annotations"].has(PruneRule.originKey) {
+      value["metadata"]["annotations"].remove(PruneRule.originKey)
+    }
+    var result = try await client.apply(
+      type, namespace: reference.namespace, name: reference.name, value, manager: PruneRule.fieldManager)
+    if let origin = PruneRule.origin(of: result, before: live) {
+      let metadata: Value = ["uid": result["metadata"]["uid"], "annotations": [PruneRule.originKey: Value(origin)]]
+      result = try await client.patch(
+        type, namespace: reference.namespace, name: reference.name, .merge, ["metadata": metadata])
+    }
     applied[reference] = Applied(result, of: type)
     if result["metadata"]["resourceVersion"] != live?["metadata"]["resourceVersion"] { changed += 1 }
   }
@@ -187,34 +197,58 @@ struct ManifestSync: Sendable {
 
   // MARK: Pruning
 
-  /// Deletes the objects that were removed from the file. After any failure it deletes nothing, because the rejected
-  /// object may be the replacement for a removed one.
+  /// Deletes the objects that were removed from the file, as far as `PruneRule` allows. After any failure it deletes
+  /// nothing, because the rejected object may be the replacement for a removed one.
   ///
-  /// - Parameter wanted: the objects of all local files, including this one. An object that moved to another file
-  ///   stays.
-  mutating func prune(except wanted: [ManifestReference]) async throws {
+  /// - Parameters:
+  ///   - wanted: the objects of all local files, including this one. An object that moved to another file stays.
+  ///   - isDeleted: whether the file is gone from this machine.
+  mutating func prune(except wanted: [ManifestReference], inventory: ManifestInventory, isDeleted: Bool) async throws {
     guard failures.isEmpty else { return }
-    var kept: Set<ManifestReference> = []
+    let others: [ManifestInventory.Entry] = hasLeftovers ? try await inventory.others() : []
+    var pending: Set<ManifestReference> = []
     for reference in record.leftovers.reversed() {
       do {
-        try await prune(reference, except: wanted)
+        guard let type = try await resourceType(of: reference.kind) else { continue }
+        let isSame: (ManifestReference) -> Bool = { $0.isSame(as: reference, isNamespaced: type.isNamespaced) }
+        if wanted.contains(where: isSame) { continue }
+        let holders: [ManifestInventory.Entry] = others.filter { $0.objects.contains(where: isSame) }
+        // A file of this name shares this record, and finds the object there when it drops the object, too.
+        if let twin = holders.first(where: { $0.file == file }) {
+          pending.insert(reference)
+          held.append(
+            "\(file): \(reference) is not pruned while \(file) on \(twin.machine) has it. If that machine is gone, "
+              + "run: kubectl -n \(ManifestRecord.namespace) delete configmap \(twin.name)")
+        } else if holders.isEmpty {
+          try await prune(reference, of: type, beside: wanted + others.flatMap(\.objects))
+        }
       } catch let error as StatusError {
-        kept.insert(reference)
+        pending.insert(reference)
         failures.append("\(file): \(reference) can't be pruned: \(error.message)")
       }
     }
     var new = record
-    new.leftovers.removeAll { !kept.contains($0) }
+    new.leftovers.removeAll { !pending.contains($0) }
+    if isDeleted { new.written = 0 }
     try await save(new)
   }
 
-  private mutating func prune(_ reference: ManifestReference, except wanted: [ManifestReference]) async throws {
-    guard let type = try await resourceType(of: reference.kind),
-      !wanted.contains(where: { $0.isSame(as: reference, isNamespaced: type.isNamespaced) }),
-      let live = try await Self.find(type, namespace: reference.namespace, name: reference.name, client),
-      // The object may now belong to another file, or to a user who recreated it.
-      live["metadata"]["labels"][ManifestRecord.label].string == ManifestRecord.name(ofFile: file)
+  /// - Parameter wanted: the objects of all files on all machines.
+  private mutating func prune(
+    _ reference: ManifestReference, of type: ResourceType, beside wanted: [ManifestReference]
+  ) async throws {
+    guard let live = try await Self.find(type, namespace: reference.namespace, name: reference.name, client),
+      // A user may have recreated the object.
+      let owner = live["metadata"]["labels"][ManifestRecord.label].string
     else { return }
+    // A machine with an earlier release has no inventory, so only the label shows that its file has the object.
+    if owner != ManifestRecord.name(ofFile: file), try await rival(for: reference, live, type) != nil { return }
+    if let reason = PruneRule.reasonToKeep(live, as: reference, record: stored) {
+      return kept.append("\(file): \(reference) is not pruned, because \(reason)")
+    }
+    if let content = wanted.first(where: { PruneRule.contains(live, as: reference, $0) }) {
+      return kept.append("\(file): \(reference) is not pruned, because a file still has its \(content)")
+    }
     try await checkRecord()
     do {
       try await client.delete(

@@ -29,10 +29,10 @@ struct ManifestTests {
     (try? await client.get(.configMaps, namespace: namespace, name: name))?["data"]["v"].string
   }
 
-  private func waitForEvent(_ start: String, _ client: APIClient) async throws {
+  private func waitForEvent(_ start: String, _ client: APIClient, type: String = "Warning") async throws {
     try await waitFor(start) {
       try await client.list(.events, namespace: "kube-system")["items"].elements.contains {
-        $0["type"] == "Warning" && $0["message"].string?.hasPrefix(start) == true
+        $0["type"].string == type && $0["message"].string?.hasPrefix(start) == true
       }
     }
   }
@@ -266,6 +266,87 @@ struct ManifestTests {
       try await waitFor("a later tick") { await value(of: "last", admin) == "1" }
       #expect(await value(of: "web", admin) == "second")
       #expect(await value(of: "shared", admin) == "second")
+    }
+  }
+
+  @Test("only what a file created is pruned, and what holds data only if it asks for that")
+  func origins() async throws {
+    func namespace(_ name: String, prune: Bool) -> String {
+      let annotations = prune ? ", annotations: {martlet.io/prune: 'true'}" : ""
+      return "---\n{apiVersion: v1, kind: Namespace, metadata: {name: \(name)\(annotations)}}\n"
+    }
+    let claim = """
+      ---
+      {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
+       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}
+
+      """
+    let folder = TemporaryDirectory()
+    let asking = ["adopted", "asks", "used"].map { namespace($0, prune: true) }.joined()
+    let path = try folder.write("app.yaml", asking + namespace("silent", prune: false) + claim + map("a") + map("b"))
+    try folder.write("other.yaml", map("tenant", in: "used"))
+    try await ServerFixture.with { server, admin in
+      _ = try await admin.create(.namespaces, ["metadata": ["name": "adopted"]])
+      _ = try await admin.create(.configMaps, namespace: "default", ["metadata": ["name": "a"]])
+      let running = try start(folder, server)
+      defer { running.cancel() }
+      try await waitFor("the maps") { await value(of: "tenant", in: "used", admin) == "1" }
+      try await waitFor("the maps") { await value(of: "b", admin) == "1" }
+      try await admin.patch(.configMaps, namespace: "default", name: "b", .merge, ["data": ["mine": "x"]])
+      try FileManager.default.removeItem(atPath: path)
+      try await waitForEvent("app.yaml: Namespace \"adopted\" is not pruned, because no file", admin, type: "Normal")
+      #expect(await value(of: "a", admin) == "1")
+      #expect(await value(of: "b", admin) == nil)
+      let all = try await admin.list(.namespaces)["items"].elements.map { AnyObjectView($0) }
+      let names = all.filter { !$0.isBeingDeleted }.map(\.name)
+      #expect(["adopted", "asks", "silent", "used"].filter(names.contains) == ["adopted", "silent", "used"])
+      let kept = try await admin.get(.volumeClaims, namespace: "default", name: "data")
+      #expect(!AnyObjectView(kept).isBeingDeleted)
+    }
+  }
+
+  @Test("an object without an origin is pruned only if nothing points to another creator")
+  func withoutOrigin() throws {
+    let reference = try manifest(map("a")).objects[0].reference
+    func isPruned(created: String, manager: Value) -> Bool {
+      let live: Value = [
+        "metadata": [
+          "creationTimestamp": Value(created), "managedFields": [["manager": "martlet-manifests"], manager],
+        ]
+      ]
+      let record: Value = ["metadata": ["creationTimestamp": "2026-01-02T00:00:00Z"]]
+      return PruneRule.reasonToKeep(live, as: reference, record: record) == nil
+    }
+    let controller: Value = ["manager": "controllers", "subresource": "status"]
+    #expect(isPruned(created: "2026-01-02T00:00:00Z", manager: controller))
+    #expect(!isPruned(created: "2026-01-01T00:00:00Z", manager: controller))
+    #expect(!isPruned(created: "2026-01-03T00:00:00Z", manager: ["manager": "kubectl-create"]))
+  }
+
+  @Test("an object stays until the last machine's file drops it", arguments: ["web.yaml", "other.yaml"])
+  func lastCopy(name: String) async throws {
+    let (first, second) = (TemporaryDirectory(), TemporaryDirectory())
+    let older = try first.write("web.yaml", map("shared", "first"))
+    try await ServerFixture.with { server, admin in
+      let stopped = try start(first, server)
+      defer { stopped.cancel() }
+      try await waitFor("the first") { await value(of: "shared", admin) == "first" }
+      stopped.cancel()
+      await stopped.value
+      let before = try await admin.get(.configMaps, namespace: "default", name: "shared")["metadata"]["uid"]
+
+      var running = [try start(second, server)]
+      defer { for task in running { task.cancel() } }
+      let newer = try second.write(name, map("shared", "second") + map("own"))
+      try await waitFor("the second") { await value(of: "own", admin) == "1" }
+      try FileManager.default.removeItem(atPath: newer)
+      try await waitFor("the pruning") { await value(of: "own", admin) == nil }
+
+      running.append(try start(first, server))
+      try await waitFor("the takeover") { await value(of: "shared", admin) == "first" }
+      #expect(try await admin.get(.configMaps, namespace: "default", name: "shared")["metadata"]["uid"] == before)
+      try FileManager.default.removeItem(atPath: older)
+      try await waitFor("the last pruning") { await value(of: "shared", admin) == nil }
     }
   }
 }
