@@ -66,6 +66,7 @@ public struct Checkup: Sendable {
     case .service: try await machine.service()
     case .backup: try await blocking { try machine.backup().findings }
     case .cluster: try await machine.verdict()
+    case .upgrade: try await machine.upgrade()
     }
   }
 

@@ -1,7 +1,7 @@
 /// One thing that `martlet doctor` looks at. Reports have this order: an earlier check's problem may explain a later one's.
 public enum Check: String, CaseIterable, Codable, Sendable {
   case kernel, cgroups, disk, clock, certificates, firewall, ranges, mtu, dns, store, api, nodes, service, backup
-  case cluster
+  case cluster, upgrade
 }
 
 /// What a check has found. It is also the error by which a check ends early.

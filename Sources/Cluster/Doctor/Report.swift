@@ -28,6 +28,11 @@ public struct Report: Encodable, Sendable {
 
   public var hasFailed: Bool { findings.contains { $0.status == .failure } }
 
+  public var hasProblems: Bool { findings.contains { [.failure, .warning].contains($0.status) } }
+
+  /// The reasons of the failures.
+  public var failureReasons: Set<String> { Set(findings.filter { $0.status == .failure }.compactMap(\.reason)) }
+
   /// One line.
   public func json() throws -> String {
     let encoder = JSONEncoder()

@@ -26,13 +26,14 @@ struct Martlet: AsyncParsableCommand {
       """,
     version:
       "martlet \(Version.martlet) (etcd API \(Version.etcd), Kubernetes API \(KubernetesVersion.newest))",
-    subcommands: cluster + Orchestrator.tools + EntryPoint.storeCommands + Orchestrator.parts)
+    subcommands: cluster + Orchestrator.tools + EntryPoint.storeCommands + [CheckMachineRestartCommand.self]
+      + Orchestrator.parts)
 
   private static let cluster: [any ParsableCommand.Type] = [
     UpCommand.self, StatusCommand.self, UICommand.self, DoctorCommand.self, DownCommand.self, TokenCommand.self,
     LeaveCommand.self, RemoveCommand.self, RejoinCommand.self, ReinstateCommand.self,
     ClusterSnapshotCommand.self, GetCommand.self, HistoryCommand.self, UndeleteCommand.self, TrashCommand.self,
-    SecretsEncryptCommand.self,
+    VolumePathsCommand.self, SecretsEncryptCommand.self,
     NodeSpaceCommand.self, ServiceCommand.self, ListDeletedCommand.self,
     CertificateCommand.self, VersionCommand.self,
   ]
@@ -42,6 +43,7 @@ struct Martlet: AsyncParsableCommand {
   EntryPoint.nameProcess("martlet")
   Orchestrator.runShimIfAsked(Array(CommandLine.arguments.dropFirst()))
   await EntryPoint.run(Martlet.self) {
+    try ServiceFlags.adoptStored($0)
     let arguments: [String] = try UpConfigFile.expand(SupervisedNode.normalise($0) { MachineNetwork.hasNode })
     return S3Flags.normalise(Orchestrator.normalise(arguments))
   }

@@ -15,7 +15,7 @@ import TransportSecurity
 /// What `martlet` and `martlet-store` share: reading the arguments, running a command, and reporting its failure.
 public enum EntryPoint {
   public static let storeCommands: [any ParsableCommand.Type] = [
-    BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self, CheckRestartCommand.self,
+    BenchCommand.self, StoreCommand.self, CtlCommand.self, UtilCommand.self,
   ]
 
   /// The subcommands that run for months, and mostly wait.

@@ -6,7 +6,8 @@ import StoreMember
 public struct MartletStore: AsyncParsableCommand {
   public static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "martlet-store", abstract: "A replicated key-value store with etcd's API, and its tools.",
-    version: "martlet-store \(Version.martlet) (etcd API \(Version.etcd))", subcommands: EntryPoint.storeCommands)
+    version: "martlet-store \(Version.martlet) (etcd API \(Version.etcd))",
+    subcommands: EntryPoint.storeCommands + [CheckRestartCommand.self])
 
   public init() {}
 }

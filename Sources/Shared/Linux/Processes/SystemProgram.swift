@@ -16,12 +16,22 @@ public struct SystemProgram: Sendable {
 
   public init(_ name: String) { self.name = name }
 
+  /// The program of a running process, which `/proc` keeps even after a package has replaced the file. Nil unless root
+  /// or this user owns it: another user's process must not make root run a program of that user's choice.
+  public init?(ofProcess pid: pid_t) {
+    name = "/proc/\(pid)/exe"
+    var status: stat = stat()
+    guard stat(name, &status) == 0, status.st_uid == 0 || status.st_uid == geteuid() else { return nil }
+  }
+
   /// Blocks, and hands standard output over piece by piece.
   ///
   /// - Throws: `Failure`; `StartFailure` if the program can't be started; or the error of `receive`, after killing the
   ///   program.
   public func run(_ arguments: [String], receive: (Data) throws -> Void = { _ in }) throws {
-    guard let path = Executable.find(name) else { throw StartFailure("'\(name)' is needed and is not installed") }
+    guard let path = name.hasPrefix("/") ? name : Executable.find(name) else {
+      throw StartFailure("'\(name)' is needed and is not installed")
+    }
     let errors = Pipe()
     let output = Pipe()
     var child = ChildProcess(path, arguments)

@@ -10,7 +10,7 @@ from harness import Failure, wait_until
 
 from .case import Case, quick, traces
 
-CHECKS = "kernel cgroups disk clock certificates firewall ranges mtu dns store api nodes service backup cluster".split()
+CHECKS = "kernel cgroups disk clock certificates firewall ranges mtu dns store api nodes service backup cluster upgrade".split()
 NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
 
 

@@ -45,11 +45,7 @@ extension PageEndpoints {
     if maySeeMachines {
       if store.hasEndpoints { verdict.add(store: await store.members()["members"].elements) }
       addBackups(to: &verdict)
-      var state: Value = upgrade()
-      if state.has("summary"), let limit: String = reader.scheme().version.releaseLimit {
-        state["summary"] = Value(limit)
-      }
-      verdict.note("upgrade", state)
+      verdict.note("upgrade", upgrade())
     } else {
       verdict.skip("store")
       verdict.skip("backups")
@@ -61,6 +57,7 @@ extension PageEndpoints {
       verdict.add(nodes: await census.nodeStates(), causes: await census.unreadyCauses())
       verdict.note("trash", await census.trash())
       verdict.add(faults: [await census.podNetworkFault()].compactMap(\.self))
+      verdict.add(warnings: await census.podNetworkWarnings())
       let (reasons, hasHolder): ([String], Bool) = await census.virtualIPProblems()
       if hasHolder {
         verdict.add(warnings: reasons)
