@@ -41,6 +41,12 @@ public struct MachineFlags: ParsableArguments, Sendable {
   @Flag(help: "Keep pods, their routes, DNS and Ingress running after SIGTERM. The next start adopts them.")
   public var keepPods: Bool = false
 
+  @Flag(
+    help: ArgumentHelp(
+      "In a rehearsal of a restore, run a node. Your pods and CronJobs then run with their real Secrets, and can "
+        + "reach the systems that production uses."))
+  public var rehearsalPods: Bool = false
+
   @Flag(help: "Let every local user and hostNetwork pod read and write the whole store, Secrets included.")
   public var openStore: Bool = false
 

@@ -25,7 +25,7 @@ public struct UpOptions: Sendable {
   public let apiPorts: [Int]
   public let nodePort: Int
   /// 0 without nodes.
-  public let nodeCount: Int
+  public var nodeCount: Int
   public let nodeName: String?
   /// The flags of `martlet snapshot schedule`; nil for no snapshots.
   public var snapshotFlags: [String]?

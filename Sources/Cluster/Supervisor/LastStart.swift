@@ -61,7 +61,9 @@ extension LastStart {
   public func commandAfterRestore(with words: [String]) -> String? {
     guard arguments.first == "up" else { return nil }
     // The restored machine founds the cluster, and the restore has chosen its store's ports.
-    let omitted: [String] = ["--store-ports", "--join", "--ca-cert-hash", "--control-plane"] + words
+    // Each rehearsal must be asked to run pods.
+    let omitted: [String] =
+      ["--store-ports", "--join", "--ca-cert-hash", "--control-plane", "--rehearsal-pods"] + words
     var isKept: Bool = false
     let kept: [String] = arguments.filter { word in
       if word.hasPrefix("--") { isKept = !omitted.contains(String(word.prefix { $0 != "=" })) }

@@ -62,6 +62,7 @@ extension Preflight {
 
   /// Also makes the parts' folders. Saving the `MachineState` afterwards syncs their names.
   static func check(_ shape: ClusterShape) throws {
+    try shape.checkRehearsalMayRunPods()
     for node in shape.nodes where !NodeName.isValid(node.name) {
       guard !shape.isWorker else {
         throw StartFailure(

@@ -39,8 +39,8 @@ public struct HistoryAdvice: Sendable {
 
   public var rehearsal: (cause: String, remedy: String) {
     (
-      "this cluster is a REHEARSAL of a restore: it has no virtual IP, reaches no node of the original, and takes no "
-        + "backups",
+      "this cluster is a REHEARSAL of a restore: it has no virtual IP, reaches no node of the original, takes no "
+        + "backups, and runs pods only on machines that were started with --rehearsal-pods",
       "To replace the original, run \(command("down")), and restore again with --replace. To make this a machine "
         + "of the original, run \(command("rejoin"))"
     )

@@ -2,11 +2,14 @@ import ClusterPlan
 import Glibc
 import Linux
 import Machines
+import Primitives
 
 extension UpOptions {
   /// Takes away the flags by which a rehearsal would share something with its original.
   mutating func rehearse() {
     (virtualIPSetting, snapshotFlags, archiveFlags) = (ClusterNetwork.noVirtualIP, nil, [])
+    // The pods have the original's Secrets, and would call the systems that the original uses.
+    if !flags.rehearsalPods { nodeCount = 0 }
   }
 
   /// For a rehearsal at an address that the original's workers and kubeconfigs name. Its API server gets a certificate
@@ -25,6 +28,14 @@ extension UpOptions {
 }
 
 extension ClusterShape {
+  /// A worker is nothing but a node, so it can't start without one as a rehearsal's server does.
+  func checkRehearsalMayRunPods() throws {
+    guard isWorker, history.claim.isRehearsal, !options.flags.rehearsalPods else { return }
+    throw StartFailure(
+      "this worker's cluster is a REHEARSAL of a restore, whose pods have production's Secrets. To run them here, "
+        + "start again with --rehearsal-pods")
+  }
+
   /// Points the PersistentVolumes of the machine's real nodes into the folders of the rehearsal's, as after a move of
   /// the data directory. A rehearsal's pods would otherwise write to the real volumes.
   func redirectVolumes() throws {

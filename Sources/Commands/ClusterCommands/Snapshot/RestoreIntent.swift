@@ -13,8 +13,7 @@ struct RestoreIntent: ParsableArguments {
   @Flag(
     help: ArgumentHelp(
       "Restore a test copy that doesn't replace the original cluster. This is the default if the original "
-        + "still has a quorum. Start the copy with 'martlet up --no-node': with a node, it runs your pods and "
-        + "CronJobs with their real Secrets."))
+        + "still has a quorum. The copy runs no pods, unless you start it with 'martlet up --rehearsal-pods'."))
   var rehearse: Bool = false
 
   func validate() throws {
