@@ -8,22 +8,15 @@ import SnapshotStorage
 
 /// Removes Martlet's files from a data directory, which may also be the user's own, such as `--data-dir .`.
 ///
-/// A file belongs to Martlet if its name is one that Martlet uses and it didn't exist before the first start.
+/// A file belongs to Martlet if `DataLayout` has it, and it didn't exist before the first start.
 public struct OwnFiles {
-  /// A JSON list of the names that the directory had before the first start. Absent where it was empty.
-  /// For a node's folder that existed already, the list also has the paths of the files in it that have `clusterNames`.
+  /// A JSON list of the user's files at the first start, by `FirstStart`. Absent where the directory was empty.
   private static let noteName = ".martlet-foreign"
+  /// An entry of a list that is complete. Releases before 0.5 listed only the top of the directory and the keys in a
+  /// node's folder, so everything in one of their listed folders may be the user's.
+  private static let completeMark: String = ".martlet-complete"
+  /// Releases before 0.5 copied the user's kubeconfig to such a name, and then overwrote it.
   private static let copySuffix: String = ".before-martlet"
-  private static let clusterNames: Set<String> = [
-    "api-servers", "controller-manager.kubeconfig", "kubeconfig", "node.kubeconfig", "pki", "pod-cidr",
-    "scheduler.kubeconfig", "store", DataDirectory.storeEndpointsFile, BackupStatus.fileName, HistoryRecord.fileName,
-  ]
-  private static let machineNames: Set<String> = [
-    "images", "logs", MachineState.fileName, "manifests", "node", "run", DataDirectory.snapshotFolderFile, "snapshots",
-    DataDirectory.snapshotBucketFile, CopyMark.fileName,
-  ]
-  /// The files of a worker, whose node uses the data directory itself as its folder.
-  private static let nodeNames: Set<String> = ["image-store", "kubelet", "pods", "routes", "runtime", "volumes"]
 
   /// Begins the name of a folder with the files of a cluster that the machine has left without deleting them.
   public static let asidePrefix: String = "former-cluster-"
@@ -46,37 +39,18 @@ public struct OwnFiles {
     }
   }
 
-  /// Records the names of a directory's existing files, unless Martlet has used the directory before.
+  /// Records a directory's existing files, unless Martlet has used the directory before.
+  ///
+  /// - Throws: if they clash with Martlet's.
   static func noteForeign(in directory: String) throws {
     let names: [String] = try Disk.list(directory)
     guard !names.contains(DataDirectory.lockFile), !names.contains(noteName) else { return }
-    // `martlet node` may have run here by itself.
-    let own =
-      names.contains("node.kubeconfig") ? nodeNames.union(["images", "node.kubeconfig", "pki", "pod-cidr"]) : []
-    var foreign: [String] = names.filter { !own.contains($0) && !$0.hasPrefix(".martlet-") }
+    let foreign: [String] = try FirstStart.usersFiles(in: directory)
     if foreign.isEmpty { return }
-    foreign += foreign.filter { $0.hasPrefix("node") }.flatMap { clusterFiles(ofNodeIn: $0, below: directory) }
     do {
-      foreign += try copyKubeconfigs(among: foreign, in: directory)
-      let text = String(decoding: try JSONEncoder().encode(foreign), as: UTF8.self)
+      let text = String(decoding: try JSONEncoder().encode(foreign + [completeMark]), as: UTF8.self)
       try SecretFiles(directory: directory).write(noteName, text + "\n")
     } catch { throw StartFailure(cause: error) }
-  }
-
-  /// Copies the user's kubeconfigs that a start would overwrite.
-  ///
-  /// - Returns: the names of the copies.
-  private static func copyKubeconfigs(among names: [String], in directory: String) throws -> [String] {
-    try names.filter { $0.hasSuffix("kubeconfig") && clusterNames.contains($0) }.compactMap { name in
-      guard Disk.type("\(directory)/\(name)") == S_IFREG else { return nil }
-      var copy: String = name + copySuffix
-      while Disk.mayExist("\(directory)/\(copy)") { copy += "~" }
-      try SecretFiles(directory: directory).write(copy, bytes: Disk.read("\(directory)/\(name)"))
-      say(
-        "Martlet may overwrite your file {name}, and has copied it to {path}",
-        metadata: ["name": "\(name)", "path": "\(directory)/\(copy)"])
-      return copy
-    }
   }
 
   /// The oldest copies of the user's kubeconfigs, each with the name of its original.
@@ -85,39 +59,50 @@ public struct OwnFiles {
     return names.sorted().map { ($0, String($0.dropLast(Self.copySuffix.count))) }
   }
 
-  /// The names that a purge keeps because they predate Martlet, although Martlet writes to them, too.
+  /// The names that a purge keeps whole because an earlier release found them, although Martlet writes to them, too.
   public var sharedNames: [String] {
-    let isWorker: Bool = (try? MachineState(directory: directory))?.firstNode?.folder == ""
-    let used: Set<String> = Self.clusterNames.union(Self.machineNames).union(isWorker ? Self.nodeNames : [])
-    return foreign.filter { name in
-      // After a purge, a first start copies the former cluster's kubeconfig, because the purge has kept that file.
-      let isLaterCopy: Bool = name.contains(Self.copySuffix + "~")
-      return (used.contains(name) || Self.isNumbered(name) || isLaterCopy) && Disk.exists("\(directory)/\(name)")
-    }.sorted()
+    guard !foreign.contains(Self.completeMark), let layout = try? layout() else { return [] }
+    return foreign.filter { layout.entries[$0] != nil || layout.folders.contains($0) }.sorted()
   }
 
-  /// Whether a name is that of one of Martlet's numbered folders, such as `node-2`.
-  private static func isNumbered(_ name: String) -> Bool {
-    ["node-", "apiserver-", restorePrefix, asidePrefix, rehearsalPrefix].contains {
-      name.hasPrefix($0) && Int(name.trimmingPrefix($0)) != nil
+  /// The paths below the directory that a purge erases, each with all that it holds.
+  public func erasedPaths() throws -> [String] { try layout().entries.keys.filter { !isUsers($0) }.sorted() }
+
+  private func layout() throws -> DataLayout {
+    try DataLayout(of: directory, isWorker: (try? MachineState(directory: directory))?.firstNode?.folder == "")
+  }
+
+  private func isUsers(_ path: String) -> Bool {
+    if foreign.contains(Self.completeMark) { return foreign.contains(path) }
+    let names: [String] = path.split(separator: "/").map(String.init)
+    let isNodeKey: Bool = names.count > 1 && names[0].hasPrefix("node") && DataLayout.clusterNames.contains(names[1])
+    return foreign.contains(names.prefix(isNodeKey ? 2 : 1).joined(separator: "/"))
+  }
+
+  /// Removes Martlet's files among those chosen, and then its folders that have become empty.
+  private func erase(where isChosen: (String) -> Bool) throws {
+    let layout: DataLayout = try layout()
+    // The nodes' kubeconfigs go before `pki`, which identifies them.
+    try remove(layout.entries.keys.filter { isChosen($0) && !isUsers($0) }.sorted())
+    for folder in layout.folders.reversed() where isChosen(folder) && !isUsers(folder) {
+      rmdir("\(directory)/\(folder)")
     }
   }
 
   /// Removes the files that make the machine a member of its cluster. Volumes, images, logs and snapshots stay.
   func forgetCluster() throws {
     let names = try clusterFiles(nodeFolder: MachineState(directory: directory).firstNode?.folder)
-    // Move the user's own files of these names aside: Martlet has written to them, and the next cluster needs the
-    // names.
-    for name in names where foreign.contains(name) {
+    try erase { path in names.contains { (path + "/").hasPrefix($0 + "/") } }
+    // Move the user's own files aside: the next cluster needs these names.
+    for name in names where Disk.mayExist("\(directory)/\(name)") {
       let aside = "\(directory)/\(name).left-\(Int(Date().timeIntervalSince1970))"
       guard rename("\(directory)/\(name)", aside) == 0 else {
         throw StartFailure("cannot rename \(directory)/\(name): \(errorText(errno))")
       }
       say(
-        "{name} predates Martlet and was moved to {path}; it may hold the cluster's keys",
+        "{name} has files that Martlet didn't create, and was moved to {path}; it may hold the cluster's keys",
         metadata: ["name": "\(name)", "path": "\(aside)"])
     }
-    try remove(names)
   }
 
   /// Moves files into a new folder, beside the machine's state from before.
@@ -155,17 +140,10 @@ public struct OwnFiles {
     if let mount = try MountTable.list(below: directory).first {
       throw StartFailure("\(mount) is still mounted, so nothing was removed: unmount it, and try again")
     }
-    let nodeFolder: String? = (try? MachineState(directory: directory))?.firstNode?.folder
-    let isNode = nodeFolder == ""
-    let others = try Disk.list(directory).filter { name in
-      Self.machineNames.contains(name) || isNode && Self.nodeNames.contains(name) || name.hasPrefix(".martlet-")
-        || Self.isNumbered(name)
-    }
     // These come last, so that a purge that fails can be repeated.
     let last = [MachineState.fileName, DataDirectory.lockFile, Self.noteName]
-    // The node's folder stays if volumes were restored into it before the first start, but its keys must not.
-    let own: [String] = try clusterFiles(nodeFolder: nodeFolder) + others
-    try remove(own.filter { !foreign.contains($0) && !last.contains($0) } + last)
+    try erase { !last.contains($0) }
+    try remove(last)
     if !keepsFolder { rmdir(directory) }
     return try Disk.list(directory)
   }
@@ -179,13 +157,14 @@ public struct OwnFiles {
   /// The store, the keys and the kubeconfigs, also those in the node's folder.
   private func clusterFiles(nodeFolder: String?) throws -> [String] {
     try Self.clusterFiles(ofNodeIn: nodeFolder ?? "", below: directory)
-      + (Self.nodeKubeconfigs(in: directory) + Self.clusterNames.sorted())
+      + (Self.nodeKubeconfigs(in: directory) + DataLayout.clusterNames.sorted())
       .filter { Disk.mayExist("\(directory)/\($0)") }
   }
 
   /// - Parameter folder: empty for a worker, whose node has no folder of its own.
   private static func clusterFiles(ofNodeIn folder: String, below directory: String) -> [String] {
-    folder.isEmpty ? [] : clusterNames.sorted().map { "\(folder)/\($0)" }.filter { Disk.mayExist("\(directory)/\($0)") }
+    guard !folder.isEmpty else { return [] }
+    return DataLayout.clusterNames.sorted().map { "\(folder)/\($0)" }.filter { Disk.mayExist("\(directory)/\($0)") }
   }
 
   private func remove(_ names: [String]) throws {

@@ -19,7 +19,10 @@ struct DownCommand: AsyncParsableCommand {
   @Option(help: ArgumentHelp(DataDirectory.help))
   var dataDir: String?
 
-  @Flag(help: "Also remove the service and all data: the store, keys, images, snapshots and the pods' volumes.")
+  @Flag(
+    help: ArgumentHelp(
+      "Also remove the service and all of Martlet's data: the store, keys, images, snapshots and the pods' volumes. "
+        + "Your own files, such as manifests, stay."))
   var purge = false
 
   @Flag(

@@ -10,7 +10,9 @@ enum PurgeReport {
   /// Says what a purge will erase, and which of Martlet's files it will keep.
   static func losses(in directory: String, hasPeers: Bool) throws -> [String] {
     let files: OwnFiles = try OwnFiles(in: directory)
-    func isErased(_ path: String) -> Bool { files.has(String(path.trimmingPrefix(directory + "/"))) }
+    let own: [String] = try files.erasedPaths().map { "\(directory)/\($0)" }
+    func isErased(_ path: String) -> Bool { own.contains { (path + "/").hasPrefix($0 + "/") } }
+    func below(_ folder: String) -> [String] { own.filter { $0.hasPrefix("\(directory)/\(folder)/") } }
     func line(_ what: String, _ paths: [String]) -> String? {
       let erased: [String] = paths.filter(isErased)
       let bytes: Int64 = erased.reduce(0) { $0 + Disk.usage(of: $1) }
@@ -18,8 +20,8 @@ enum PurgeReport {
     }
     // A purge removes a link, and not what it leads to.
     let folders: [String] = try TrashCommand.volumeFolders(in: directory).filter { Disk.kind($0) == .directory }
-    let volumes: [String] = try folders.filter(isErased).flatMap { folder in
-      try VolumeTrash(in: folder).liveVolumes().map { "\(folder)/\($0)" }
+    let volumes: [String] = try folders.flatMap { folder in
+      try VolumeTrash(in: folder).liveVolumes().map { "\(folder)/\($0)" }.filter(isErased)
     }
     let trash: [String] = try folders.map(VolumeTrash.init).flatMap { try $0.entries().map($0.path) }
     let store: String =
@@ -31,10 +33,10 @@ enum PurgeReport {
       "But it keeps what existed before Martlet's first start, with any keys and data that are in it now: \(shared)"
     return [
       "This stops all pods of this machine, and destroys in \(directory):",
-      line("\(store), and the cluster's keys", [directory + "/store"]),
+      line("\(store), and the cluster's keys", below("store")),
       line("the data of \(volumes.count) volume\(volumes.count == 1 ? "" : "s")", volumes),
       line("the volumes in the trash", trash),
-      line("the snapshots and the archive of changes", [directory + "/snapshots"]), "  images, logs and credentials",
+      line("the snapshots and the archive of changes", below("snapshots")), "  images, logs and credentials",
       shared.isEmpty ? nil : exception,
     ].compactMap(\.self)
   }

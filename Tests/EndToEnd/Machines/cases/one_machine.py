@@ -217,29 +217,27 @@ class Stopping(Case):
 
         self.check(end)
 
-    def test_a_first_start_keeps_the_users_kubeconfig_and_misses_no_key(self) -> None:
+    def test_a_first_start_refuses_the_users_kubeconfig_and_misses_no_key(self) -> None:
         self.host.martlet("down", "--purge", "--data-dir", self.host.data, check=False)
         self.addCleanup(shutil.rmtree, self.host.data)
         self.addCleanup(self.host.martlet, "down", "--data-dir", self.host.data, check=False)
         self.host.data.mkdir(exist_ok=True)
         self.host.kubeconfig.write_text("mine")
-
-        def warns() -> bool:
-            self.host.up("--no-node")
-            return "pki/sa.key is missing" in self.host.service.text
-
-        self.assertFalse(warns())
-        self.assertEqual((self.host.data / "kubeconfig.before-martlet").read_text(), "mine")
+        refusal = self.host.martlet("up", "--no-node", "--data-dir", self.host.data, check=False)
+        self.assertIn("would overwrite or delete: kubeconfig.", refusal.errors)
+        self.assertEqual(self.host.kubeconfig.read_text(), "mine")
+        self.host.kubeconfig.unlink()
+        self.host.up("--no-node")
         self.down()
         (self.host.data / "pki/sa.key").unlink()
-        self.assertTrue(warns())
-        said = self.host.martlet("down", "--purge", "--data-dir", self.host.data).output
-        self.assertIn("replace it with kubeconfig.before-martlet", said)
+        start = self.host.launch(["martlet", "up", "--no-node"])
+        self.assertEqual(start.wait(), 1)
+        self.assertIn("pki/sa.key is missing", start.text)
 
     def test_purge_leaves_the_users_own_files(self) -> None:
         self.host.martlet("down", "--purge", "--data-dir", self.host.data, check=False)
         earlier = ["images/cat.png", "images/staging/cat.png", "logs/app.log", "node/pods/web/pod.yaml", "run/script", "prod.kubeconfig"]
-        later = ["staging.kubeconfig", "node-x.kubeconfig", "volumes/notes"]
+        later = ["staging.kubeconfig", "node-x.kubeconfig", "volumes/notes", "manifests/shop.txt", "snapshots/dump.sql"]
 
         def write(names: list[str]) -> None:
             for name in names:
