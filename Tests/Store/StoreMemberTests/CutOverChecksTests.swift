@@ -38,10 +38,26 @@ import Testing
     ("--listen-client-urls=http://0.0.0.0:2379", "", "(listen-client-urls)"),
     ("", "--listen-client-urls=http://0.0.0.0:2379", ""),
     ("--listen-metrics-urls=http://127.0.0.1:2381", "", "(listen-metrics-urls)"),
+    ("--cors=https://a.test --host-whitelist=a.test", "--cors=*", "(cors) host-whitelist"),
+    ("--cors=*", "", ""),
+    (
+      "--listen-client-urls=https://127.0.0.1:1 --client-cert-auth",
+      "--listen-client-urls=https://127.0.0.1:1,http://127.0.0.1:2 --client-cert-auth", "listen-client-urls"
+    ),
+    (
+      "--listen-client-urls=https://127.0.0.1:1,http://127.0.0.1:2 --client-cert-auth",
+      "--listen-client-urls=https://127.0.0.1:1,http://0.0.0.0:2 --client-cert-auth", "listen-client-urls"
+    ),
   ])
   func droppedFlagsAreNamed(etcd: String, member: String, expected: String) throws {
     #expect(try findings(etcd: etcd, member: member) == expected)
     #expect(try findings(etcd: etcd, member: etcd) == "")
+  }
+
+  @Test func anEtcdThatIsNotFoundRefusesTheCutOver() throws {
+    let member = try flags("--listen-client-urls=http://127.0.0.1:\(try Loopback.freePort())")
+    let findings = CutOverChecks(member: member, clusterID: 1).findings
+    #expect(findings.map(\.name) == ["etcd-process"] && findings[0].isRefusal)
   }
 
   @Test func flagsComeFromVariablesOrAFile() throws {
@@ -69,7 +85,7 @@ import Testing
       0: 00000000000000000000000001000000:094B 0:0000 0A 0:0 0:0 0 0 0 4
       1: 00000000000000000000000000000000:094C 0:0000 0A 0:0 0:0 0 0 0 5
       """
-    let found = EtcdProcess.listeners(on: [try Endpoint("http://\(address)", flag: "")], table: table)
+    let found = EtcdProcess.listeners(on: [try Endpoint("http://\(address)", flag: "")], table: TCPTable(text: table))
     #expect(found == Set(inodes.map { "socket:[\($0)]" }))
   }
 }

@@ -15,8 +15,8 @@ struct CutOverCommand: ParsableCommand {
       Martlet first compares its flags, certificates and all keys with etcd's. It then blocks writes to etcd, and \
       copies the last changes. It disables etcd's data directory, so that etcd can't start again, and runs the command \
       after '--' to stop etcd on this machine. Clients can't write until etcd has exited, so use a command that kills \
-      etcd: a graceful stop waits for open watches. Run the cut-over as root or as etcd's user. Other users get a \
-      warning, because they can't read etcd's flags or disable its data directory.
+      etcd: a graceful stop waits for open watches. Run the cut-over as root or as etcd's user. Other users are \
+      refused, because they can't read etcd's flags or disable its data directory.
 
         martlet util move cut-over --data-dir /var/lib/martlet-store/data -- \\
           sh -c 'systemctl kill -s KILL etcd; systemctl disable --now etcd'

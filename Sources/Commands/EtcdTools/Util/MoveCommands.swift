@@ -40,19 +40,26 @@ struct MoveCommands: ParsableCommand {
     @Option(help: "Checks whose errors are treated as warnings, separated by commas.")
     var ignoreChecks: String = ""
 
+    private var ignored: [String] { ignoreChecks.split(separator: ",").map(String.init) }
+
     /// Prints the findings.
     ///
     /// - Returns: nil if the member doesn't report what the checks need.
     /// - Throws: if a check refuses the cut-over. None can once it is committed.
     func run(_ status: MoveStatus, _ connection: MoveConnection) throws -> CutOverChecks? {
       guard let flags = status.flags, let clusterID = status.etcdClusterID else {
-        CtlOutput.complain("warning: nothing is checked: the member reports no flags; restart it with this release")
+        let problem: String = "the member reports no flags, so nothing can be checked"
+        guard status.isCommitted || ignored.contains("member-flags") else {
+          throw StartFailure(
+            "the cut-over is refused, and etcd keeps serving: \(problem). Restart the member with this release, or "
+              + "accept that with --ignore-checks=member-flags")
+        }
+        CtlOutput.complain("warning: member-flags: \(problem)")
         return nil
       }
       let checks = CutOverChecks(member: ServerFlags(flags, processID: connection.processID), clusterID: clusterID)
       if status.isCommitted { return checks }
-      let refused = Set(checks.findings.filter(\.isRefusal).map(\.name))
-        .subtracting(ignoreChecks.split(separator: ",").map(String.init))
+      let refused = Set(checks.findings.filter(\.isRefusal).map(\.name)).subtracting(ignored)
       for finding in checks.findings {
         let level = finding.isRefusal && refused.contains(finding.name) ? "error" : "warning"
         CtlOutput.complain("\(level): \(finding.name): \(finding.text)")

@@ -4,8 +4,8 @@ import TransportSecurity
 /// Compares a member's flags and certificates with those of the etcd that it replaces.
 ///
 /// etcd's API reports none of its settings, and a dropped one shows only after the point of no return: as a full quota,
-/// a refused request, a failed handshake or an open port. A difference that the operator chose, or a setting that can't
-/// be checked, is only a warning.
+/// a refused request, a failed handshake or an open port. So what can't be checked refuses the cut-over too. A
+/// difference that the operator chose is only a warning.
 public struct CutOverChecks {
   public struct Finding: Sendable, Equatable {
     /// The finding's name for `--ignore-checks`: the flag's name, if there is one.
@@ -31,11 +31,16 @@ public struct CutOverChecks {
     } catch let error as EtcdProcess.OtherCluster {
       add("etcd-cluster", "\(error)")
     } catch {
-      warn("etcd-process", "\(error): compare --auto-compaction-*, --max-* and etcd's other flags yourself")
+      add(
+        "etcd-process",
+        "\(error), so its flags are unknown. Without those that demand certificates, the member would admit everybody: "
+          + "compare all of etcd's flags with the member's yourself")
     }
-    if case .failure(let error)? = process?.dataDirectory { warn("etcd-data-dir", "\(error)") }
+    if case .failure(let error)? = process?.dataDirectory {
+      add("etcd-data-dir", "\(error), so etcd could start again and serve stale data")
+    }
     do { etcd = try process.map { try ServerFlags(processID: $0.id) } } catch {
-      warn("etcd-flags", "cannot read etcd's flags: \(error)")
+      add("etcd-flags", "cannot read etcd's flags: \(error)")
     }
     compare(with: etcd)
   }
@@ -46,9 +51,9 @@ public struct CutOverChecks {
   }
 
   private mutating func compare(with etcd: ServerFlags?) {
-    do { try checkCertificate(etcd) } catch { warn("cert-file", "\(error)") }
+    do { try checkCertificate(etcd) } catch { add("cert-file", "\(error)") }
     guard let etcd else { return }
-    do { try compareTrust(etcd) } catch { warn("trusted-ca-file", "\(error)") }
+    do { try compareTrust(etcd) } catch { add("trusted-ca-file", "\(error)") }
     etcdElectionMilliseconds = UInt32(clamping: etcd.number("election-timeout") ?? 1_000)
     compareCompaction(etcd)
     compareLimits(etcd)
@@ -133,8 +138,12 @@ public struct CutOverChecks {
     if etcd.values["auth-token"]?.hasPrefix("jwt") == true, member.values["auth-token"]?.hasPrefix("jwt") != true {
       addDifference("auth-token", etcd, "signed tokens would be refused")
     }
-    let restrictions = ["trusted-ca-file", "client-crl-file", "client-cert-allowed-hostname"]
+    for name in ["cors", "host-whitelist"] where etcd.values[name] ?? "*" != "*" && member.values[name] ?? "*" == "*" {
+      addDifference(name, etcd, "web pages that etcd refuses would be let in")
+    }
+    let restrictions = ["trusted-ca-file", "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"]
     guard Self.hasTLS(etcd) else { return }
+    if etcd.values["trusted-ca-file"] != nil || etcd.isOn("client-cert-auth") { comparePlainURLs(etcd) }
     for name in restrictions where etcd.values[name] != nil && member.values[name] == nil {
       addDifference(name, etcd, "clients that etcd refuses would be let in")
     }
@@ -143,6 +152,20 @@ public struct CutOverChecks {
     }
     if etcd.isOn("client-cert-auth") != member.isOn("client-cert-auth") {
       addDifference("client-cert-auth", etcd, "clients would be authenticated differently")
+    }
+  }
+
+  /// An `http://` URL asks for no certificate, whatever the other flags say.
+  private mutating func comparePlainURLs(_ etcd: ServerFlags) {
+    let names: [String] = ["listen-client-urls", "listen-client-http-urls"]
+    let open: [Endpoint] = names.flatMap(etcd.endpoints).filter { !$0.isTLS }
+    for name in names {
+      for url in member.endpoints(name) where !url.isTLS && url.socketPath == nil {
+        if open.contains(where: { $0.port == url.port && ($0.isAnyAddress || Endpoint.areEquivalent([$0], [url])) }) {
+          continue
+        }
+        addDifference(name, etcd, "\(url.url) would let in clients without a certificate", isRefusal: true)
+      }
     }
   }
 

@@ -13,19 +13,13 @@ public final class EtcdProcess: Sendable {
   /// Its folder in `/proc`, which is empty once the process has ended, even if the ID is used again.
   private let folder: Descriptor
 
-  /// The read limit for the kernel's table of TCP sockets: enough for more than a million sockets.
-  private static let socketTableBytes: Int = 256 << 20
-
   struct OtherCluster: Error, CustomStringConvertible {
     let description: String
   }
 
   public init(listeningFor member: ServerFlags, clusterID: UInt64) throws {
     let endpoints = member.endpoints("listen-client-urls")
-    let tables = ["tcp", "tcp6"].flatMap {
-      (try? Disk.read("\(member.process)/net/\($0)", limit: Self.socketTableBytes)) ?? []
-    }
-    let sockets = Self.listeners(on: endpoints, table: String(decoding: tables, as: UTF8.self))
+    let sockets = Self.listeners(on: endpoints, table: TCPTable(of: member.process))
     let found = Disk.names(in: "/proc").compactMap { Int32($0) }.compactMap { id -> (id: Int32, directory: String)? in
       // A program that embeds etcd has other flags, and other work.
       guard Disk.target(ofLink: "/proc/\(id)/exe")?.split(separator: "/").last?.hasPrefix("etcd") == true,
@@ -55,30 +49,8 @@ public final class EtcdProcess: Sendable {
   }
 
   /// The listening sockets that occupy one of the endpoints, as links in `/proc/PID/fd` name them.
-  ///
-  /// - Parameter table: the lines of `/proc/net/tcp` and `tcp6`.
-  static func listeners(on endpoints: [Endpoint], table: String) -> Set<String> {
-    let listening = "0A"
-    var sockets: Set<String> = []
-    for line in table.split(separator: "\n") {
-      let fields = line.split(separator: " ")
-      guard fields.count > 9, fields[3] == listening, case let local = fields[1].split(separator: ":"),
-        local.count == 2, let port = Int(local[1], radix: 16)
-      else { continue }
-      // Words of 32 bits, each in the machine's byte order.
-      let bytes = stride(from: 0, to: local[0].count, by: 8).flatMap { offset in
-        withUnsafeBytes(of: UInt32(local[0].dropFirst(offset).prefix(8), radix: 16) ?? 0) { Array($0) }
-      }
-      guard let address = IPAddress(bytes: bytes) else { continue }
-      for endpoint in endpoints where endpoint.port == port {
-        var bound = endpoint
-        (bound.host, bound.url) = (address.description, "")
-        if bound.isAnyAddress || endpoint.isAnyAddress || Endpoint.areEquivalent([bound], [endpoint]) {
-          sockets.insert("socket:[\(fields[9])]")
-        }
-      }
-    }
-    return sockets
+  static func listeners(on endpoints: [Endpoint], table: TCPTable) -> Set<String> {
+    Set(table.sockets.filter { $0.state == .listening && $0.isAt(endpoints) }.map { "socket:[\($0.inode)]" })
   }
 
   private static func openFiles(of id: Int32) -> [String] {

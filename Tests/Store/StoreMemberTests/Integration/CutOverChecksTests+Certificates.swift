@@ -21,7 +21,7 @@ extension CutOverChecksTests {
     let roots = "--move-from-cacert=\(files.path("ca.crt"))"
     for (name, expected) in [
       ("etcd", ""), ("new", ""), ("chain", ""), ("deep", "cert-file"), ("foreign", "cert-file"),
-      ("client", "cert-file"), ("missing", "(cert-file)"), ("middle", "(cert-names) cert-file"),
+      ("client", "cert-file"), ("missing", "cert-file"), ("middle", "(cert-names) cert-file"),
     ] {
       #expect(try findings(etcd: server("etcd"), member: server(name, roots)) == expected, "\(name)")
     }
