@@ -87,7 +87,7 @@ struct TrashCommand: ParsableCommand {
       .map { $0 + "/volumes" }
   }
 
-  private static func directory(_ dataDir: String?) throws -> String {
+  static func directory(_ dataDir: String?) throws -> String {
     // A node that runs without `martlet up` has no lock file.
     try dataDir.flatMap { Disk.exists($0 + "/volumes") ? DataDirectory.tidied($0) : nil }
       ?? DataDirectory.find(dataDir)
