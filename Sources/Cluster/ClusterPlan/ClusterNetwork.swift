@@ -15,9 +15,9 @@ public struct ClusterNetwork: Equatable, Sendable, Codable {
   public var virtualIPSetting: String?
 
   public static let noVirtualIP: String = "none"
-  /// The flags of the node agent on which nodes must agree, and their defaults.
+  /// The flags of the node agent that a joining machine takes from the cluster, and their defaults.
   public static let agentFlags: [String: String] = [
-    "pod-network": "auto", "vxlan-port": "8472", "cluster-domain": "cluster.local",
+    "pod-network": "auto", "vxlan-port": "8472", "cluster-domain": "cluster.local", "seccomp-default": "false",
   ]
   /// The preferred ranges of a new cluster. A cluster that has recorded no network uses them too.
   public static let standard: ClusterNetwork = ClusterNetwork(

@@ -113,6 +113,8 @@ public struct RangePlan: Sendable {
     // A cluster moves to CNI plug-ins node by node.
     // Releases up to 0.2.4 didn't publish the domain, so its absence doesn't mean the default.
     for (flag, value) in agent where value != "cni" && (flag != "cluster-domain" || published?.domain != nil) {
+      // Nodes work together whatever their default seccomp profile is.
+      if flag == "seccomp-default" { continue }
       if let published, let theirs = published.agent[flag] ?? ClusterNetwork.agentFlags[flag], theirs != value {
         throw StartFailure("--\(flag) \(value) differs from the cluster's \(theirs): omit the flag")
       }

@@ -17,6 +17,9 @@ struct ContainerFlags: ParsableArguments {
   @Option(help: "Whether a pod needs credentials for a cached image that was pulled with another pod's pull secret.")
   var imagePullCredentialsVerificationPolicy: VerificationPolicy = .unlessPreloaded
 
+  @Option(help: "Give the seccomp profile RuntimeDefault to containers that name no profile: true or false.")
+  var seccompDefault: Bool = false
+
   func periods() throws -> (restart: Duration, cpu: Duration) {
     guard let restart: Duration = GoDuration.parse(maxContainerRestartPeriod), restart >= .seconds(1),
       restart <= .seconds(300)

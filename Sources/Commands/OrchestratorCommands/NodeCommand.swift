@@ -109,6 +109,12 @@ struct NodeCommand: AsyncParsableCommand {
   @Option(help: "Name of the bridge that connects the pods.")
   var bridge = "martlet0"
 
+  @Option(
+    help: ArgumentHelp(
+      "Whether a pod that a network policy selects starts only after 'martlet proxy' has written its rules (default: "
+        + "if that proxy has rules on this machine, and no CNI plugins connect the pods).", valueName: "bool"))
+  var waitForNetworkPolicy: Bool?
+
   @Option(help: "Parent cgroup of all pods.")
   var cgroupRoot = "/martlet"
 
@@ -204,6 +210,7 @@ struct NodeCommand: AsyncParsableCommand {
     let periods: (restart: Duration, cpu: Duration) = try containers.periods()
     let evictionPolicy = try eviction.policy()
     let directory = NodeFiles.absolute(dataDir)
+    try FirstStart.check(nodeFolder: directory, hasImages: imageDir == nil && !shutdown.cleanup)
     if shutdown.cleanup { return try await cleanUp(directory) }
     let (registration, resolver) = (try node.registration(eviction: evictionPolicy), try upstream.resolver())
     let limits = try registration.reservation.limits(directory: directory)
@@ -255,6 +262,7 @@ struct NodeCommand: AsyncParsableCommand {
       nodeName: name, directory: directory,
       address: nodeAddress, port: port, tls: tls)
     settings.longestRestartDelay = periods.restart
+    settings.hasSeccompDefault = containers.seccompDefault
     settings.verifiesPullCredentials = containers.imagePullCredentialsVerificationPolicy != .never
     settings.rootDirectory = try KubeletDirectory(claiming: node.rootDirectory(), dataDirectory: directory, logger: log)
     settings.kubeletStandIn = KubeletStandIn(for: settings.rootDirectory)
@@ -267,6 +275,8 @@ struct NodeCommand: AsyncParsableCommand {
       pathOptions, externalAddresses, network.podMtu
     )
     settings.assignedPodCIDR = assignedPodCIDR
+    settings.policyEnforcement =
+      waitForNetworkPolicy.map { $0 ? .always : .never } ?? (cni == nil ? .ifProxyRuns : .never)
     settings.stopsPodsOnExit = shutdown.stopPodsOnExit
     settings.shutdownGrace = try shutdown.grace()
     settings.leaseSeconds = nodeLeaseDurationSeconds
@@ -300,7 +310,9 @@ struct NodeCommand: AsyncParsableCommand {
         group.addTask { try await agent.run() }
         if let join = credentials.join { group.addTask { await join.keepRenewed() } }
         if let join = credentials.join { group.addTask { await join.keepAddressCertified() } }
-        if let join = credentials.join { group.addTask { await join.followRotations(by: client) } }
+        if let join = credentials.join {
+          group.addTask { await join.followRotations(by: client) { await agent.renewTokens() } }
+        }
         group.addTask { [shutdown] in
           await TerminationSignal.wait()
           if Task.isCancelled { return }

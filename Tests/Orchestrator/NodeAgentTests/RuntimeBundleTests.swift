@@ -96,6 +96,18 @@ import Testing
     }
   }
 
+  @Test func `seccompDefault filters the containers that name no profile`() {
+    func filters(_ context: Value, hasDefault: Bool) -> Bool {
+      let container: Value = ["name": "c"]
+      let pod = PodManifest([
+        "metadata": ["name": "p"], "spec": ["containers": [container], "securityContext": context],
+      ])
+      return ContainerPreparation.security(pod, container, hasSeccompDefault: hasDefault).filtersSystemCalls
+    }
+    #expect(filters([:], hasDefault: true) && !filters([:], hasDefault: false))
+    #expect(!filters(["seccompProfile": ["type": "Unconfined"]], hasDefault: true))
+  }
+
   @Test func `a profile of system calls may be a file of the node`() throws {
     let folder = TestFolder()
     let written: Value = ["defaultAction": "SCMP_ACT_LOG"]

@@ -33,6 +33,7 @@ extension Agent.Settings {
       for (kind, amount) in amounts { configuration[key][kind.rawValue] = Value("\(kind.quantity(amount))") }
     }
     configuration["podPidsLimit"] = Value(reservation.pidsPerPod ?? -1)
+    configuration["seccompDefault"] = Value(hasSeccompDefault)
     configuration["cpuCFSQuotaPeriod"] = Value(PodLifecycle.text(.microseconds(runtime.cpuPeriod)))
     configuration["crashLoopBackOff"] = ["maxContainerRestartPeriod": Value(PodLifecycle.text(longestRestartDelay))]
     configuration["imagePullCredentialsVerificationPolicy"] =

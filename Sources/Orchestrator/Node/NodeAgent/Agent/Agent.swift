@@ -58,6 +58,10 @@ public final class Agent: Sendable {
     public var verifiesPullCredentials: Bool = false
     /// Where the back-off of a crashing container ends.
     public var longestRestartDelay: Duration = .seconds(PodLifecycle.Limits.lastBackOffSeconds)
+    /// Whether a container that names no seccomp profile gets `RuntimeDefault`.
+    public var hasSeccompDefault: Bool = false
+    /// Whether a pod that a network policy selects waits for the proxy's rules.
+    public var policyEnforcement: PolicyGate.Expectation = .never
     /// Whether the end of the agent is the end of its pods.
     public var stopsPodsOnExit = false
     /// The longest that containers then get to stop.
@@ -224,12 +228,15 @@ public final class Agent: Sendable {
       devices: devices, kubeletStandIn: settings.kubeletStandIn,
       reservation: settings.registration.reservation, logger: logger,
       pullRecords: settings.verifiesPullCredentials ? PullRecords(of: runtime.settings.images) : nil,
-      longestRestartDelay: settings.longestRestartDelay, version: { client.servedVersion.current },
+      longestRestartDelay: settings.longestRestartDelay, hasSeccompDefault: settings.hasSeccompDefault,
+      version: { client.servedVersion.current },
       makeRoomForImage: { [rules = settings.imageGarbageCollection] in
         // 100 turns the collection off.
         guard rules.highThreshold < 100 else { return }
         _ = try? await runtime.removeUnusedImages(bytes: .max, minimumAge: rules.minimumAge)
-      })
+      },
+      policyGate: PolicyGate(settings.policyEnforcement, client: client, logger: logger),
+      sourceGuard: SourceGuard(runtime: runtime, logger: logger))
   }
 
   private func publishLogs() {
@@ -313,7 +320,12 @@ public final class Agent: Sendable {
       group.addTask { await self.servePods() }
       group.addTask { await self.followDRADrivers() }
       group.addTask { await sampler.run(every: self.settings.samplingInterval) }
+      if let gate = environment.policyGate { group.addTask { await gate.run() } }
+      if let sources = environment.sourceGuard, let nodes = pathMonitor?.informer {
+        group.addTask { await sources.run(nodes: nodes) }
+      }
       if runtime.network != nil {
+        group.addTask { [runtime] in await runtime.hostPorts.superviseLoopback() }
         group.addTask { [pathMonitor, events, runtime] in
           await pathMonitor?.run(events: events) { mtu in
             await runtime.setPodMTU(UInt32(mtu))

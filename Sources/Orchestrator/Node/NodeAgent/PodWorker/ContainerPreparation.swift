@@ -14,6 +14,7 @@ struct ContainerPreparation: Sendable {
   /// As in ``PodVolumes``.
   var pathInSandbox: @Sendable (_ uid: String, _ directory: String) -> String? = { _, _ in nil }
   var localEntries: PodVolumes.LocalEntries = PodVolumes.LocalEntries()
+  var hasSeccompDefault: Bool = false
   let objects: PodObjects = PodObjects()
 
   /// - Throws: ``PreparationError`` for what the pod's author must mend (`CreateContainerConfigError`).
@@ -40,7 +41,7 @@ struct ContainerPreparation: Sendable {
     if let kubelet = paths.kubelet { configuration.mounts = kubelet.addingRealPaths(to: configuration.mounts) }
     configuration.devices = try PodVolumes.devices(pod, spec, paths: paths)
     configuration.resources = Self.resources(pod, spec)
-    configuration.security = Self.security(pod, spec)
+    configuration.security = Self.security(pod, spec, hasSeccompDefault: hasSeccompDefault)
     configuration.security.systemCallProfile = try Self.systemCallProfile(
       pod, spec, from: paths.systemCallProfiles)
     configuration.security.appArmorProfile = try await Disk.onThread {
@@ -423,7 +424,9 @@ struct ContainerPreparation: Sendable {
     return result
   }
 
-  static func security(_ pod: PodManifest, _ spec: Value) -> ContainerConfiguration.Security {
+  static func security(_ pod: PodManifest, _ spec: Value, hasSeccompDefault: Bool = false)
+    -> ContainerConfiguration.Security
+  {
     let own = spec["securityContext"]
     let shared = pod.object["spec"]["securityContext"]
     var result = ContainerConfiguration.Security()
@@ -437,7 +440,8 @@ struct ContainerPreparation: Sendable {
     result.hasUnmaskedProc = own["procMount"] == "Unmasked" && pod.object["spec"]["hostUsers"] == false
     result.hasReadOnlyRoot = own["readOnlyRootFilesystem"].bool ?? false
     result.allowsPrivilegeEscalation = own["allowPrivilegeEscalation"].bool ?? true
-    result.filtersSystemCalls = seccompProfile(pod, spec)["type"] == "RuntimeDefault"
+    let profile: Value = seccompProfile(pod, spec)
+    result.filtersSystemCalls = profile.isNull ? hasSeccompDefault : profile["type"] == "RuntimeDefault"
     result.addedCapabilities = own["capabilities"]["add"].strings
     result.droppedCapabilities = own["capabilities"]["drop"].strings
     return result

@@ -45,9 +45,14 @@ actor PodWorker {
     /// Nil where any pod may use any stored image.
     var pullRecords: PullRecords?
     var longestRestartDelay: Duration = .seconds(PodLifecycle.Limits.lastBackOffSeconds)
+    var hasSeccompDefault: Bool = false
     var version: @Sendable () -> KubernetesVersion = { .oldest }
     /// Called after a pull has failed for lack of space. The disk may be too empty for the collection to begin.
     var makeRoomForImage: @Sendable () async -> Void = {}
+    /// Nil where no pod waits for its network policies.
+    var policyGate: PolicyGate?
+    /// Nil unless the built-in network connects the pods.
+    var sourceGuard: SourceGuard?
   }
 
   enum Limits {
@@ -147,7 +152,8 @@ actor PodWorker {
     }
     preparation = ContainerPreparation(
       paths: environment.paths, api: environment.api, reservation: environment.reservation,
-      pathInSandbox: volumes.pathInSandbox, localEntries: volumes.localEntries)
+      pathInSandbox: volumes.pathInSandbox, localEntries: volumes.localEntries,
+      hasSeccompDefault: environment.hasSeccompDefault)
     handlers = HandlerRunner(runtime: environment.runtime, version: environment.version)
     // Signals say only "look again": one that waits is as good as many.
     (signals, signal) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
