@@ -102,6 +102,7 @@ public struct SnapshotSaver: Sendable {
       client.close()
     }
     try await withTaskCancellationHandler {
+      try await verifyListener(at: member)
       try await client.connect()
       if checksQuorum {
         // A member that answers a linearizable read has every write that was acknowledged before the read.
@@ -110,9 +111,17 @@ public struct SnapshotSaver: Sendable {
         let _: Etcdserverpb_RangeResponse = try await client.call("KV/Range", request, isSafe: true)
       }
       try await SnapshotDownload(path: path).run(client)
+      // The client connects again if its connection breaks, perhaps to another process.
+      try await verifyListener(at: member)
     } onCancel: {
       client.close()
     }
+  }
+
+  /// A machine without members uses a store that any user may run.
+  private func verifyListener(at member: StoreClient.Endpoint) async throws {
+    let folder: String = dataDirectory + "/store"
+    if !Disk.names(in: folder).isEmpty { try await StoreGuard.verifyListener(at: member, ofStoreIn: folder) }
   }
 }
 

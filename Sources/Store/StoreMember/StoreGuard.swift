@@ -1,4 +1,5 @@
 import EtcdTransport
+import Glibc
 import Logging
 import NIOCore
 import NIOPosix
@@ -68,6 +69,21 @@ public struct StoreGuard: Sendable {
       try LocalTrust(users: []).isTrusted(listenerAt: .makeAddressResolvingHost(endpoint.host, port: endpoint.port))
     }
     guard isTrusted == true else {
+      throw StoreError(.unavailable, "can't connect to \(endpoint): no trusted process listens there")
+    }
+  }
+
+  /// Fails unless a trusted process listens at a loopback endpoint of the store whose members' data is in `folder`.
+  /// A user who has taken the port of a stopped member could otherwise hand out a forged snapshot.
+  public static func verifyListener(at endpoint: StoreClient.Endpoint, ofStoreIn folder: String) async throws {
+    var facts: stat = stat()
+    guard !endpoint.isSecure, IPAddress(endpoint.host)?.isLoopback == true, stat(folder, &facts) == 0 else { return }
+    let trust: LocalTrust = LocalTrust(users: [facts.st_uid])
+    // Where the kernel names no owners, only a store that trusts everybody can run.
+    let isTrusted: Bool? = try? await NIOThreadPool.singleton.runIfActive {
+      try trust.isTrusted(listenerAt: .makeAddressResolvingHost(endpoint.host, port: endpoint.port))
+    }
+    if isTrusted == false {
       throw StoreError(.unavailable, "can't connect to \(endpoint): no trusted process listens there")
     }
   }
