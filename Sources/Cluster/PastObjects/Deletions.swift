@@ -18,12 +18,22 @@ struct Deletions: Sendable {
     var object: Value { past.object }
   }
 
+  /// The revisions from the beginning of a deletion to the object's removal.
+  struct Span: Sendable {
+    let start: Int64
+    var end: Int64
+    /// Microseconds since 1970.
+    let time: Int64?
+  }
+
   private static let precedingMicroseconds: Int64 = 60_000_000
 
   private var alive: [String: Value] = [:]
   private(set) var last: [String: Deletion] = [:]
   /// The newest deletions of each claim that had a volume, oldest first.
   private(set) var claims: [String: [Deletion]] = [:]
+  /// All deletions of each object that may have taken data along, oldest first.
+  private(set) var spans: [String: [Span]] = [:]
   /// The status of each record of Helm that exists although its deletion has begun.
   private var uninstalls: [String: String] = [:]
   /// The keys of each release's records in `last`.
@@ -47,7 +57,13 @@ struct Deletions: Sendable {
       alive[key] = object
       return
     }
-    guard let object = alive.removeValue(forKey: key) else { return }
+    guard let object = alive.removeValue(forKey: key) else {
+      if let index = spans[key]?.indices.last { spans[key]?[index].end = change.revision }
+      return
+    }
+    if object.isContainer || object.isKind("StatefulSet") {
+      spans[key, default: []].append(Span(start: change.revision, end: change.revision, time: change.time))
+    }
     let deletion: Deletion = Deletion(
       past: PastObject(key: key, object: object), revision: change.revision, time: change.time, isExact: change.isExact)
     last[key] = deletion

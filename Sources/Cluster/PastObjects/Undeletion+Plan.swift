@@ -23,6 +23,7 @@ extension Undeletion {
   /// Whether the plan needs a `VolumeHistory`.
   public var concernsVolumes: Bool {
     found.values.contains { $0.object.isClaim || $0.object.isKind("PersistentVolume") }
+      || earlier.contains { !$0.claims.isEmpty }
   }
 
   /// Reads what exists now, and makes the plan.
@@ -95,6 +96,9 @@ extension Undeletion {
       } else if present[key] == nil, found[key] == nil {
         hints.append("The namespace \(namespace) doesn't exist: create it, or undelete it, before you apply this.")
       }
+    }
+    for deletions in earlier {
+      hints += deletions.notes(flags: flags) { found[$0.key] == nil && claims.mayHaveData($0.object) }
     }
     hints += helm.notes(after: plan.manifests, flags: flags)
     plan.notes = notes + plan.notes + hints + (existing == 0 ? [] : ["Left out, since they exist now: \(existing)."])

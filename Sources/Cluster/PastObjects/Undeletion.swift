@@ -14,6 +14,7 @@ public struct Undeletion: Sendable {
   private(set) var notes: [String] = []
   /// See `Deletions.claims`.
   private(set) var claimDeletions: [String: [Deletions.Deletion]] = [:]
+  private(set) var earlier: [EarlierDeletions] = []
 
   init(_ objects: [PastObject], claimDeletions: [String: [Deletions.Deletion]] = [:]) {
     self.claimDeletions = claimDeletions
@@ -55,6 +56,7 @@ public struct Undeletion: Sendable {
       let isNamed: Bool = !selection.names.isEmpty || object.isContainer
       (found[key], earliest) = ((object, isNamed), min(earliest, deletion.revision))
       if isNamed { notes.append(Self.note(on: deletion)) }
+      if isNamed, let former = EarlierDeletions(before: deletion, among: deletions) { earlier.append(former) }
       guard object.isContainer else { continue }
       let before: ArchiveTarget = .revision(deletion.revision - 1)
       let catalog: ArchiveCatalog = archive.lineage.last { $0.covers(before) } ?? archive.lineage[0]
