@@ -169,7 +169,7 @@ final class Arena {
   @inline(__always) func makeSpilledCopy(of tombstone: Record) -> Record? {
     guard allocatedBytes >= spillBytes, let settings = memory?.spill else { return nil }
     if spill == nil { spill = SpillArea(settings) }
-    return spill?.allocate(tombstone.allocatedSize).map { tombstone.makeCopy(at: $0) }
+    return spill?.allocate(tombstone.spilledSize).map { tombstone.makeSpilledCopy(at: $0) }
   }
 
   /// Takes a record that was just made and that nothing points to yet.
@@ -223,7 +223,7 @@ final class Arena {
   }
 
   private func free(_ record: Record) {
-    if record.isTombstone, spill?.free(record.start, size: record.allocatedSize) == true { return }
+    if record.isTombstone, spill?.free(record.start, size: record.spilledSize) == true { return }
     allocatedBytes &-= record.allocatedSize
     if record.isExternal { releaseValue(of: record) }
     record.deallocate()

@@ -23,7 +23,8 @@ import Primitives
 ///
 /// A tombstone, the mark of a deletion, holds key and mod revision only, as in etcd's delete
 /// events. A record that superseded another one has its `Links` in front of all this. An external record
-/// (`ValueStore.swift`) has the eight bytes of its handle's block in place of the value field.
+/// (`ValueStore.swift`) has the eight bytes of its handle's block in place of the value field. A spilled tombstone
+/// (`SpillArea.swift`) is followed by a CRC-32C of all its bytes.
 ///
 /// This is a pointer, not an owner: `Arena` says when a record is freed. Other threads may read a record as soon as it is
 /// in a tree. It is never changed, but for byte 22, which only the writer looks at.
@@ -34,6 +35,7 @@ struct Record: Equatable {
   private static let tombstoneFlag: UInt8 = 1
   private static let linkedFlag: UInt8 = 2
   private static let externalFlag: UInt8 = 4
+  private static let spilledFlag: UInt8 = 8
 
   @inline(__always) init(address: UnsafeMutableRawPointer) { self.address = address }
 
@@ -144,13 +146,16 @@ struct Record: Equatable {
   /// A copy of all its bytes. That of an external record has the same handle.
   func makeCopy(at start: UnsafeMutableRawPointer) -> Record {
     start.copyMemory(from: address - linksSize, byteCount: allocatedSize)
-    return Record(address: start + linksSize)
+    let copy = Record(address: start + linksSize)
+    copy.flags &= ~Record.spilledFlag
+    return copy
   }
 
   /// For a copy of a record with links, before it is in a tree.
   func setLinks(_ links: Links) {
     invariant(isLinked, "a record has no room for links")
     address.storeBytes(of: links, toByteOffset: -Links.size, as: Links.self)
+    if flags & Record.spilledFlag != 0 { seal() }
   }
 
   /// Whether a copy has taken over this external record's value, and will release it.
@@ -200,6 +205,42 @@ struct Record: Equatable {
         shift &+= 7
       }
     }
+  }
+}
+
+// MARK: Spilled tombstones
+
+extension Record {
+  /// The bytes that a tombstone takes in a scratch file.
+  var spilledSize: Int { allocatedSize &+ 4 }
+
+  /// A copy of a tombstone with its checksum, in `spilledSize` bytes.
+  func makeSpilledCopy(at start: UnsafeMutableRawPointer) -> Record {
+    let copy = makeCopy(at: start)
+    copy.flags |= Record.spilledFlag
+    copy.seal()
+    return copy
+  }
+
+  private var checksum: UInt32 { CRC32C.checksum(UnsafeRawBufferPointer(start: start, count: allocatedSize)) }
+
+  private func seal() { start.storeBytes(of: checksum, toByteOffset: allocatedSize, as: UInt32.self) }
+
+  /// False if the disk has changed a spilled tombstone. Damage may have cleared the flag, so a header that no record in
+  /// memory has is checked too: one with zeros, or with flags that are not in use.
+  @inline(__always) var isIntact: Bool { (flags & 0x78 == 0 && (2...6).contains(keyOffset)) || hasItsChecksum }
+
+  @inline(never) private var hasItsChecksum: Bool {
+    // A tombstone has no value, so its two sizes are equal. They say where the checksum is.
+    flags & ~Record.linkedFlag == Record.tombstoneFlag | Record.spilledFlag && encodedSize == encodedSizeWithoutValue
+      && start.loadUnaligned(fromByteOffset: allocatedSize, as: UInt32.self) == checksum
+  }
+
+  /// A record from a tree that may hold spilled tombstones. Damage ends the process before it reaches a client or a
+  /// snapshot, and the next start makes the tombstones again from the log.
+  @inline(__always) init(checking address: UnsafeMutableRawPointer) {
+    self.init(address: address)
+    if !isIntact { fatalError("a deleted key's record was damaged in a scratch file; check the disk, and start again") }
   }
 }
 

@@ -9,7 +9,8 @@ import Primitives
 //
 // The design. Beyond a threshold, tombstones and their tree nodes are allocated in *chunks*: memory-mapped scratch
 // files. The kernel writes their pages out and reclaims them as the member's memory limit demands. They are reached
-// through ordinary pointers, so readers are unaffected, and no replicated state depends on spilling.
+// through ordinary pointers, so readers are unaffected, and no replicated state depends on spilling. Each tombstone has a
+// checksum, which is checked whenever a tree hands it out or compares it.
 //
 // Chunks are filled in order, and compaction frees tombstones in the same order. So a chunk only counts its bytes in
 // use, and is freed as a whole. Tree nodes are allocated and freed with every published view, so their blocks are

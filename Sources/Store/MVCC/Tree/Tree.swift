@@ -145,7 +145,8 @@ extension Tree {
     if order == .key { martlet_prefetch(node.element(at: first), recordBytes) }
     while low < high {
       let middle = (low &+ high) >> 1
-      let difference = compare(Record(address: node.element(at: middle)), key, order)
+      let element = node.element(at: middle)
+      let difference = compare(order == .key ? Record(address: element) : Record(checking: element), key, order)
       if difference < 0 {
         low = middle &+ 1
       } else {
@@ -368,7 +369,7 @@ struct TreeCursor {
   }
 
   /// The record here, in trees of records.
-  @inline(__always) var record: Record? { element.map { Record(address: $0) } }
+  @inline(__always) var record: Record? { element.map { Record(checking: $0) } }
 
   /// The leaf, and where in it the entries from here on stand; nil in an empty tree.
   @inline(__always) var leafRest: (leaf: Node, places: Range<Int>)? {
