@@ -52,6 +52,12 @@ struct StoreOperationFlags: ParsableArguments {
         + "before it goes on without them (0: until they return)."))
   var tornWriteTimeout: String = "20s"
 
+  @Option(
+    help: ArgumentHelp(
+      "Amount to increase the revision by if this start begins a new history, as after a salvage or with "
+        + "--force-new-cluster (default: beyond every revision that clients may have seen; 0: keep the revisions)."))
+  var bumpRevision: UInt64?
+
   /// `martlet up` gives this. See `ReplicaSettings.longLeaseCheckpointInterval`.
   @Option(help: .hidden)
   var longLeaseCheckpointInterval: String = "0s"
@@ -142,6 +148,8 @@ extension StoreOperation {
       "wait-cluster-ready-timeout", flags.waitClusterReadyTimeout, atLeast: .zero)
     let check = try duration("corrupt-check-time", flags.corruptCheckTime, atLeast: .zero)
     replica.stateCheckInterval = check == .zero ? nil : max(check, .milliseconds(100))
+    guard flags.bumpRevision ?? 0 <= 1 << 61 else { throw UsageFailure("--bump-revision must be at most 2^61") }
+    revisionBump = flags.bumpRevision.map { Int64($0) }
     replica.repairsItself = flags.autoRepair
     replica.longLeaseCheckpointInterval = try duration(
       "long-lease-checkpoint-interval", flags.longLeaseCheckpointInterval, atLeast: .zero)

@@ -57,6 +57,8 @@ public struct CommandKind: RawRepresentable, Hashable, Sendable {
   public static let leaseCheckpoint = CommandKind(rawValue: 8)
   /// Body: an ``AuthCommand``.
   public static let auth = CommandKind(rawValue: 16)
+  /// Body: i64 the revision at which the cluster was restored, i64 the revision from which it goes on.
+  public static let bump = CommandKind(rawValue: 18)
 }
 
 /// Writing and naming the parts of a batch. Reading is ``CommandBatchReader``'s.
@@ -160,6 +162,15 @@ public enum CommandBatch {
     commands.append(littleEndian: term.rawValue)
     commands.append(littleEndian: UInt32(leases.count))
     for lease in leases { commands.append(littleEndian: lease.rawValue) }
+  }
+
+  /// A `bump`, which has no effect once the store has been compacted beyond `restored`, as by an earlier `bump`.
+  public static func bump(from restored: Int64, to revision: Int64) -> [UInt8] {
+    var command: [UInt8] = []
+    appendHeader(.bump, flags: 0, extraCount: 0, following: 16, to: &command)
+    command.append(littleEndian: restored)
+    command.append(littleEndian: revision)
+    return command
   }
 
   /// Appends a `leaseCheckpoint`: what is left of leases, in seconds.

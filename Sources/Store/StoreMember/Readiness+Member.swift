@@ -18,7 +18,7 @@ extension Readiness {
 
   /// Polls `condition`, and keeps extending systemd's start timeout, which would otherwise kill a member that is
   /// catching up or waiting for its peers.
-  private static func wait(every interval: Duration, until condition: () -> Bool) async -> Bool {
+  static func wait(every interval: Duration, until condition: () -> Bool) async -> Bool {
     var nextExtension = ContinuousClock.now + .seconds(10)
     while !condition() {
       if ContinuousClock.now >= nextExtension {

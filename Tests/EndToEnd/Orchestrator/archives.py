@@ -257,9 +257,9 @@ class Cases:
         childs = put(member, "child")
         member.stop()
         with restored("--to-revision=2", place) as second:
-            assert put(second, "second") > childs + 1_000_000
+            assert put(second, "second") > childs + 1_000
         founders = "--initial-cluster=default=http://localhost:2380,other=http://127.0.0.1:1"
-        assert "--bump-revision 2000000000" in snapshot("restore", "--data-dir=founder", "--to-revision=2", place, founders)
+        assert "--to-revision 2." in snapshot("restore", "--data-dir=founder", "--to-revision=2", place, founders)
         assert set(restored_keys("--to-latest", place)) == {"early", "child"}
 
         member = BackupMember("copy", *flags)

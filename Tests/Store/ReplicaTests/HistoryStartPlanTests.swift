@@ -1,3 +1,4 @@
+import MVCC
 import Persistence
 import Primitives
 import Raft
@@ -79,7 +80,26 @@ import Testing
     let opened = try openUsed()
     try HistoryFiles(in: "/m", on: files).beginSalvage()
     let plan = try plan(opened, url: "elsewhere", isOriginal: false)
-    #expect(plan.formerURL == "m1" && plan.step == .rejoin(mustWait: false))
+    #expect(plan.formerURL == "m1" && plan.step == .rejoin(mustWait: true))
+  }
+
+  @Test(arguments: [2, 3, 5] as [UInt64]) func aSalvagedMemberVotesOnlyAsOneOfTwo(members: UInt64) throws {
+    let opened = try openUsed(members: members)
+    try HistoryFiles(in: "/m", on: files).beginSalvage()
+    #expect(try plan(opened, isOriginal: true).step == .rejoin(mustWait: members != 2))
+  }
+
+  @Test func aLoneMemberBumpsByASnapshotThatReplacesItsLog() throws {
+    var opened = try openUsed()
+    var plan = try plan(opened, isForced: true, isOriginal: true)
+    #expect(!opened.recovered.isAlone(NodeID(1)))
+    _ = try plan.fork(&opened.recovered, by: .forceNewCluster, id: 5, replacesParent: true, disk: opened.disk)
+    #expect(try opened.recovered.bumpRevision(disk: opened.disk) { $0 + 40 } == Revision(42))
+    files.crash()
+    let bumped = try open().recovered
+    #expect(bumped.store.revision == Revision(42) && bumped.store.compactRevision == Revision(42))
+    #expect(bumped.isAlone(NodeID(1)) && bumped.roster.members.count == 1)
+    #expect(bumped.wal.firstIndex == bumped.snapshotIndex.next)
   }
 
   @Test func aForgottenForceFlagBeginsOneHistory() throws {

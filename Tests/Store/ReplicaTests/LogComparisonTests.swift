@@ -21,13 +21,14 @@ import Testing
   @Test func namesTheBestLogAndWhatEachChoiceLoses() {
     let cases: [([String], String)] = [
       (["", "4 3"], "Don't go on from C, which would lose the 496 entries 5 to 500"),
-      (["", "4 3"], "is this member's, and going on from it loses entry 500: SALVAGE$"),
+      (["", "4 3"], "is this member's, and going on from it loses entry 500: SALVAGE, once with --force-new-cluster"),
+      (["4 3"], "is this member's, and going on from it loses entry 500: SALVAGE$"),
       (["", "4 3"], "loses the entries that exist only at A."),
       (["", "900 2"], "Don't go on from C, which would lose all entries after term 2"),
       (["", "499 3"], "loses entry 500: restart the sound member C once"),
       (["500 3"], "loses no entry that this member is known to have had: restart the sound member A"),
       (["", "600 3", "450 4", ""], "restart the sound member D"),
-      (["", "4 3", "9 3", ""], "loses entry 500: SALVAGE$"),
+      (["", "4 3", "9 3", ""], "loses entry 500: SALVAGE, once with --force-new-cluster"),
       (["", "4 3", "", ""], "SALVAGE, once with --force-new-cluster"),
       (["", ""], "If this member has the best log, going on from it loses entry 500"),
     ]

@@ -4,11 +4,18 @@ import Testing
 @testable import StoreMember
 
 @Suite struct RestoreTests {
-  @Test func `a restore skips the revisions of all earlier restores`() {
+  @Test func `a new history begins at the time, or a step beyond what is known if the clock is behind`() {
     let step = RevisionBump.step
-    #expect(
-      [90, 5_000, step + 5_000, 2 * step + 7].map { RevisionBump.clearing($0, from: 100) }
-        == [1, 1, 2, 3].map { $0 * step })
+    let now: Int64 = 1_800_000_000_000_000
+    func start(used: Int64, from revision: Int64, now: Int64) -> Int64 {
+      revision + RevisionBump.clearing(used, from: revision, now: now)
+    }
+    #expect(start(used: 0, from: 100, now: now) == now && start(used: now - 5, from: now - 9, now: now) == now)
+    #expect(start(used: now + 7, from: 100, now: now) == now + 7 + step)
+    #expect(start(used: 0, from: now, now: now) == now + step)
+    // A machine without a hardware clock, half an hour after its boot.
+    #expect(start(used: 5_000, from: 100, now: 1_800_000_000) == 5_000 + step)
+    #expect([100, now].map(RevisionBump.firstStep) == [step, 1])
   }
 
   @Test func `a trial restore comes daily, after a change of keys, and sooner after a failure`() {

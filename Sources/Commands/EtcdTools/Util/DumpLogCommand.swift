@@ -42,6 +42,9 @@ struct DumpLogCommand: ParsableCommand {
     guard ["simple", "json"].contains(writeOut) else {
       throw UsageFailure("--write-out must be simple or json, not '\(writeOut)'")
     }
+    // Reading the log creates its lock file, if that is missing.
+    let dataOwner: DataOwner? = DataOwner(of: dataDir)
+    defer { dataOwner?.giveBack() }
     let types = type.map { Set($0.split(separator: ",").map(String.init)) }
     let range = LogIndex(startIndex)...LogIndex(max(startIndex, endIndex ?? .max))
     let directory: String = try StoreLogPlace.directory(of: dataDir)

@@ -31,10 +31,12 @@ struct FoundingMember: ParsableArguments {
     var identity: ClusterIdentity
     var founders: [ClusterMember]
     var logDirectory: String?
+    var owner: DataOwner?
 
-    /// Notes where the log will lie, when everything else is there.
+    /// Notes where the log will lie, and gives the files to their owner. Call it when everything else is there.
     func settle() throws {
       if let logDirectory { _ = try StoreLogPlace.remember(logDirectory, in: directory) }
+      owner?.giveBack()
     }
   }
 
@@ -59,6 +61,8 @@ struct FoundingMember: ParsableArguments {
     if let log, try Disk.list(log).contains(where: { $0 != "lost+found" }) {
       throw StartFailure("--wal-dir \(log) is not empty; a restored member needs one of its own")
     }
-    return Place(directory: directory, identity: identity, founders: founders, logDirectory: log)
+    return Place(
+      directory: directory, identity: identity, founders: founders, logDirectory: log,
+      owner: DataOwner(of: directory, mayBeNew: true))
   }
 }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Persistence
 import Primitives
 import Replica
+import StoreMember
 
 /// `martlet util history`: which history a member's data belongs to.
 struct MemberHistoryCommand: ParsableCommand {
@@ -47,6 +48,8 @@ struct ReinstateMemberCommand: ParsableCommand {
   var dataDir: String
 
   func run() throws {
+    let dataOwner: DataOwner? = DataOwner(of: dataDir)
+    defer { dataOwner?.giveBack() }
     let hadStoodDown: Bool = try HistoryFiles(ofMemberIn: dataDir).reinstate()
     print(
       hadStoodDown ? "reinstated \(dataDir); start the member again" : "the member of \(dataDir) has not stood down")

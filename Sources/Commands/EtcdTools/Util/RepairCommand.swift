@@ -44,6 +44,8 @@ struct RepairCommand: AsyncParsableCommand {
     + "'martlet util salvage --dry-run', restart its member once with --force-new-cluster, and run this command again"
 
   func run() async throws {
+    let dataOwner: DataOwner? = DataOwner(of: dataDir)
+    defer { dataOwner?.giveBack() }
     do { try await repair() } catch let error as PersistenceError { throw StartFailure(cause: error) }
   }
 

@@ -25,6 +25,8 @@ struct SalvageCommand: ParsableCommand {
   var dryRun: Bool = false
 
   func run() throws {
+    let dataOwner: DataOwner? = DataOwner(of: dataDir)
+    defer { dataOwner?.giveBack() }
     do { try salvage() } catch let error as PersistenceError where error.code == .locked {
       throw StartFailure("a member is using \(dataDir); stop it first").caused(by: error)
     } catch { throw StartFailure("cannot salvage \(dataDir)", cause: error) }
@@ -52,10 +54,7 @@ struct SalvageCommand: ParsableCommand {
     let hadPeers: Bool = files.lastPosition?.members.contains { $0.id != own && !$0.isLearner } ?? false
     if remains.verdict != .complete, hadPeers || !remains.isAlone {
       print("at its start, the member gets everything back from a majority of its peers, if one has survived")
-      print(
-        remains.isAlone
-          ? "it waits for that majority, unless it is started with --force-new-cluster"
-          : "otherwise it votes as if it had lost nothing, so another member's copy of those entries may go too")
+      print("it doesn't vote without them; if they are lost, start it with --force-new-cluster")
     }
     guard !dryRun else { return }
     if remains.verdict != .complete { try HistoryFiles(in: dataDir, on: fileSystem).beginSalvage() }

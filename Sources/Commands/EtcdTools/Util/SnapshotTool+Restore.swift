@@ -1,9 +1,7 @@
 import Archive
 import ArgumentParser
 import Diagnostics
-import EtcdTransport
 import Foundation
-import HTTP1Client
 import Linux
 import MVCC
 import Persistence
@@ -107,8 +105,8 @@ extension SnapshotTool {
 
     @Option(
       help: ArgumentHelp(
-        "Amount to increase the revision by (default: 1000000000, or a multiple of it if that is needed to "
-          + "exceed the archive's highest revision)."))
+        "Amount to increase the revision by (default: beyond every revision that clients may have seen, also of an "
+          + "earlier restore)."))
     var bumpRevision: Int64?
 
     @Flag(inversion: .prefixedNo, help: "Compact all earlier revisions (needed unless --bump-revision is 0).")
@@ -135,7 +133,7 @@ extension SnapshotTool {
         guard let target else {
           return try await origin.withFile(in: scratch) { path in
             if dryRun { return try Origin.report(of: path, in: scratch).print(asJSON: false, after: []) }
-            try restore(path, named: path, at: place, bump: bumpRevision ?? RevisionBump.step)
+            try restore(path, named: path, at: place, used: 0)
           }
         }
         let source: ArchiveSource = try await origin.s3.archive(orIn: origin.dir)
@@ -143,52 +141,39 @@ extension SnapshotTool {
         if dryRun { return try replayed.report.print(asJSON: false, after: [replayed.summary]) }
         for warning in replayed.warnings { printError("martlet: \(warning)") }
         printNow(replayed.summary)
-        let bump: Int64 = try await bump(
-          for: replayed, of: source, hasRunningPeer: await hasRunningPeer(place), in: scratch)
-        try restore(replayed.path, named: "\(target)", at: place, bump: bump)
+        try restore(
+          replayed.path, named: "\(target)", at: place, used: RevisionBump.highestRevision(in: source.catalogs))
         guard place.founders.count > 1 else { return }
         // A revision doesn't show the leases and users that came after it, so a time must be repeated as a time.
         let moment: String =
           if case .revision = target { "--to-revision \(replayed.revision)" } else {
             "--to-time \(replayed.time.archiveTimeText)"
           }
-        printNow("Restore the other members with --history \(replayed.history) \(moment) --bump-revision \(bump).")
+        let bump: String = bumpRevision.map { " --bump-revision \($0)" } ?? ""
+        printNow("Restore the other members with --history \(replayed.history) \(moment)\(bump).")
       }
     }
 
-    /// A founder joins an earlier restore only while that cluster runs. Otherwise it would repeat its revisions.
-    private func hasRunningPeer(_ place: FoundingMember.Place) async -> Bool {
-      for url in place.founders.filter({ $0.id != place.identity.member }).flatMap(\.peerURLs) {
-        guard let peer = StoreClient.Endpoint(url) else { continue }
-        if await HTTPProbe.isListening(host: peer.host, port: peer.port) { return true }
-      }
-      return false
-    }
-
-    private func bump(
-      for replayed: ReplayedArchive, of source: ArchiveSource, hasRunningPeer: Bool, in scratch: Scratch
-    )
-      async throws -> Int64
-    {
-      if let bumpRevision { return bumpRevision }
-      let (bump, joined): (Int64, String?) = try await RevisionBump.forFounder(
-        at: replayed.revision, of: source, hasRunningPeer: hasRunningPeer, scratch: scratch)
-      if let joined {
-        printError(
-          "martlet: the history \(joined) began with this very restore, and another founder runs, so this member joins "
-            + "that cluster. To replace that cluster, stop all its members, and restore each again")
-      }
-      return bump
-    }
-
-    private func restore(_ file: String, named name: String, at place: FoundingMember.Place, bump: Int64) throws {
+    /// - Parameter used: the highest revision that an earlier history is known to have reached.
+    private func restore(_ file: String, named name: String, at place: FoundingMember.Place, used: Int64) throws {
       do {
         // Scripts look for etcdutl's words in the standard error.
         printError("restoring snapshot \(name) into \(place.directory)")
-        let revision: Revision = try SnapshotRestore.restore(
-          file, into: place.directory, logDirectory: place.logDirectory, identity: place.identity,
-          founders: place.founders, bump: bump, fileSystem: LinuxFileSystem(), budget: MemoryLimit.ofThisProcess?.budget
-        )
+        let fileSystem: LinuxFileSystem = LinuxFileSystem()
+        let memory: StoreMemory? = try SnapshotRestore.memory(
+          MemoryLimit.ofThisProcess?.budget, in: place.directory, fileSystem: fileSystem)
+        let store: Store = try SnapshotRestore.load(file, within: memory, fileSystem: fileSystem)
+        let saved: Int64 = store.revision.rawValue
+        let bumpsAtStart: Bool = bumpRevision == nil && place.founders.count > 1
+        let usual: Int64 = bumpsAtStart ? RevisionBump.firstStep(from: saved) : RevisionBump.clearing(used, from: saved)
+        let revision: Revision = try SnapshotRestore.found(
+          store, into: place.directory, logDirectory: place.logDirectory, identity: place.identity,
+          founders: place.founders, alarms: [], bump: bumpRevision ?? usual, fileSystem: fileSystem,
+          history: SnapshotRestore.history(after: file, fileSystem: fileSystem))
+        if bumpsAtStart {
+          try HistoryFiles(in: place.directory, on: fileSystem).begin(
+            .founders(revision: revision.rawValue, used: used))
+        }
         try place.settle()
         printError("restored snapshot \(name)")
         print("restored \(place.directory) at revision \(revision)")

@@ -25,6 +25,9 @@ struct VerifyCommand: ParsableCommand {
     guard ["simple", "json"].contains(writeOut) else {
       throw UsageFailure("--write-out must be simple or json, not '\(writeOut)'")
     }
+    // Reading the log creates its lock file, if that is missing.
+    let dataOwner: DataOwner? = DataOwner(of: dataDir)
+    defer { dataOwner?.giveBack() }
     var report = VerificationReport(isJSON: writeOut == "json")
     let newest = try verifySnapshots(&report)
     try verifyLog(after: newest, &report)

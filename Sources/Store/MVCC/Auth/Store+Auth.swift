@@ -4,11 +4,11 @@ import Primitives
 extension Store {
   /// Whether a command may be applied while authentication is on.
   ///
-  /// What members propose themselves (the end of leases) needs nobody's leave; servers propose it for
+  /// What members propose themselves (the end of leases, a bump) needs nobody's leave; servers propose it for
   /// no client.
   func authorize(_ command: Command) throws(ApplyError) {
     switch command.kind {
-    case .leaseExpire, .leaseCheckpoint: return
+    case .leaseExpire, .leaseCheckpoint, .bump: return
     case .auth: return try authorizeAuth(command)
     default: break
     }

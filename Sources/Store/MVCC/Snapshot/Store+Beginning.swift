@@ -11,6 +11,22 @@ extension Store {
     guard bump >= 0, !overflow else { throw .futureRevision }
     appliedIndex = .zero
     if bump == 0 { return }
+    skip(to: revision)
+  }
+
+  /// Applies a `bump` command.
+  func bumpRevision(_ body: UnsafeRawBufferPointer) throws(ApplyError) {
+    var reader = ByteReader(body)
+    guard let restored = try? reader.read(Int64.self), let revision = try? reader.read(Int64.self) else {
+      throw .malformedRequest
+    }
+    guard restored == root.compactRevision else { throw .compacted }
+    // Later writes must not overflow the revision.
+    guard revision > root.revision, revision <= 1 << 62 else { throw .futureRevision }
+    skip(to: revision)
+  }
+
+  private func skip(to revision: Int64) {
     root.revision = revision
     root.compactRevision = revision
     mix(.compact, UInt64(bitPattern: revision))

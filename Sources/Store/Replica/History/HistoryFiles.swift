@@ -13,6 +13,7 @@ public struct HistoryFiles: Sendable {
   public static let standDownName: String = "stood-down"
   private static let historyName: String = "history"
   private static let salvageName: String = "salvaged"
+  private static let bumpName: String = "pending-bump"
   private static let layout: ChecksummedRecord = ChecksummedRecord(magic: "MHIS", version: 1)
   /// Several times the size of a history with full lists.
   private static let largestFile: Int = 16 << 10
@@ -36,7 +37,7 @@ public struct HistoryFiles: Sendable {
 
   /// Removes all of them, for a directory that a new member takes over.
   func removeAll() throws(PersistenceError) {
-    for name in [Self.historyName, Self.salvageName, Self.standDownName] { try remove(name) }
+    for name in [Self.historyName, Self.salvageName, Self.standDownName, Self.bumpName] { try remove(name) }
   }
 
   // MARK: The history
@@ -99,6 +100,19 @@ public struct HistoryFiles: Sendable {
     try remove(Self.standDownName)
     return true
   }
+
+  // MARK: Bumps
+
+  public func pendingBump() throws(PersistenceError) -> PendingBump? {
+    try read(Self.bumpName).map { PendingBump(text: String(decoding: $0, as: UTF8.self)) }
+  }
+
+  /// Call this before the new history can serve.
+  public func begin(_ bump: PendingBump) throws(PersistenceError) {
+    try fileSystem.replace(Self.bumpName, in: directory, with: Array(bump.text.utf8))
+  }
+
+  public func endBump() throws(PersistenceError) { try remove(Self.bumpName) }
 
   // MARK: Salvages
 

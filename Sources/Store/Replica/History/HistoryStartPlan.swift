@@ -9,8 +9,9 @@ public struct HistoryStartPlan: Sendable {
     case proceed
     /// The member begins a new history alone.
     case fork(ClusterHistory.Cause)
-    /// The log has lost entries, and a majority of the peers may replace the member's files. If none answers, the
-    /// member goes on and waits like any voter, unless its log has forgotten the peers: it would then elect itself.
+    /// The log has lost entries, and a majority of the peers may replace the member's files. The member must wait
+    /// for that majority, because its vote could elect a leader that lacks the entries. Only one of two voters needn't:
+    /// the other has every committed entry, and nobody leads without that one's vote. It goes on once the other runs.
     case rejoin(mustWait: Bool)
   }
 
@@ -78,7 +79,10 @@ public struct HistoryStartPlan: Sendable {
       let hasStoodDown: Bool = try files.standDown() != nil
       step = isOriginal && isAlone && !hasLostEntries && !hasStoodDown ? .proceed : .fork(.forceNewCluster)
     } else if hasLostEntries {
-      step = newestPeers.isEmpty ? .fork(.salvage) : .rejoin(mustWait: forgotPeers)
+      let voters: [NodeID] = (later ?? logged.members).filter { !$0.isLearner }.map(\.id)
+      let isOneOfTwo: Bool =
+        voters.count == 2 && voters.contains(own) && Set(voters) == Set(membership.voters) && !membership.isJoint
+      step = newestPeers.isEmpty ? .fork(.salvage) : .rejoin(mustWait: !isOneOfTwo)
     } else {
       step = .proceed
     }

@@ -177,6 +177,9 @@ public struct LoggedEntry: Sendable, Hashable {
       add(
         isExpiry ? "lease-expire" : "lease-checkpoint", [("leases", .number(Int64(leases)))])
     case .auth: addAuth(command.body)
+    case .bump:
+      var reader = ByteReader(command.body)
+      add("bump", ["restored", "revision"].map { ($0, .number((try? reader.read(Int64.self)) ?? 0)) })
     case .move: add("move", [("bytes", .number(Int64(command.body.count)))])
     default:
       add(

@@ -73,12 +73,12 @@ public struct LogComparison: Sendable {
           + "if no majority is left", elsewhere,
       ]
     }
-    // A majority elects its best log by itself.
-    let hasMajority: Bool = 2 * (others.count { $0.report != nil } + 1) > others.count + 1
+    // A salvaged member votes only if it is one of two voters.
+    let mayVote: Bool = others.count == 1
     return [
       "Don't go on from \(name), which would lose \(loss(choosing: report))",
       "The best known log is this member's, and going on from it loses \(own.loss): \(salvage)"
-        + (hasMajority ? "" : ", once with --force-new-cluster, and then add the other members again"),
+        + (mayVote ? "" : ", once with --force-new-cluster, and then add the other members again"),
     ]
   }
 

@@ -1,3 +1,4 @@
+import MVCC
 import Persistence
 import Primitives
 import Raft
@@ -52,5 +53,35 @@ extension RecoveredReplica {
     raftStart.hardState = hardState
     raftStart.entries += entries
     return others
+  }
+
+  /// Whether the newest membership in the log has no other member.
+  public func isAlone(_ member: NodeID) -> Bool { state().membership == Membership(voters: [member]) }
+
+  /// Raises the revision of a lone member, compacts everything before it, and closes the files. Blocks.
+  ///
+  /// The result is a snapshot that lies beyond the log's end, like one from a leader. So the next opening restarts the
+  /// log behind it, and a member that joins later gets the snapshot, whatever its release.
+  ///
+  /// - Parameter bump: how many revisions to pass over, given the one that the whole log leads to.
+  /// - Returns: the new revision.
+  public mutating func bumpRevision(disk: ReplicaDisk, by bump: (Int64) -> Int64) throws -> Revision {
+    let replayed: ReplayedState = ReplayedState(self)
+    while replayed.index < wal.lastIndex {
+      let entries: [Entry] = try wal.read(
+        from: replayed.index.next, through: wal.lastIndex, maxBytes: memory?.budget.startLogBytes ?? 4 << 20,
+        on: disk.fileSystem)
+      for entry in entries { replayed.apply(entry) }
+    }
+    if let refusal = FeatureLevel.known.refusal(of: replayed.level) { throw refusal }
+    // A store that still follows an etcd has had no clients, and must keep etcd's revisions.
+    if !replayed.store.isMoving { try replayed.store.beginAnew(bump: bump(replayed.store.revision.rawValue)) }
+    var task: SnapshotTask = replayed.snapshotTask()
+    task.metadata = SnapshotMetadata(
+      index: wal.lastIndex.next, term: wal.lastTerm, membership: Membership(voters: [disk.identity.member]))
+    _ = try SnapshotContent.write(
+      task, directory: disk.directory + "/snap", identity: disk.identity, on: disk.fileSystem)
+    try wal.close(on: disk.fileSystem)
+    return task.view.revision
   }
 }

@@ -21,6 +21,16 @@ public final class ReplayedState {
     store.refusals = cluster.refusals
   }
 
+  /// Goes on from a member's newest snapshot.
+  init(_ recovered: RecoveredReplica) {
+    store = recovered.store
+    cluster = recovered.cluster
+    metadata = recovered.snapshot.metadata
+    store.refusals = cluster.refusals
+  }
+
+  var level: FeatureLevel { cluster.level }
+
   /// Applies the next entry.
   ///
   /// - Parameter revision: if set, the entry's commands are applied only until the store has reached it.

@@ -61,6 +61,11 @@ public enum SnapshotRestore {
     return try SnapshotContent.cluster(SnapshotReader(path: path, clusterID: nil, fileSystem: fileSystem)).history
   }
 
+  /// The history that a restore of a snapshot begins. Blocks.
+  public static func history(after path: String, fileSystem: any FileSystem) throws -> ClusterHistory {
+    ClusterHistory(.restore).descending(from: try historyID(of: path, fileSystem: fileSystem))
+  }
+
   private static func backend(at path: String, on fileSystem: any FileSystem) throws -> (EtcdBackend, size: UInt64) {
     guard let size = try fileSystem.size(path) else {
       throw PersistenceError(.missing, "there is no such snapshot", path: path)

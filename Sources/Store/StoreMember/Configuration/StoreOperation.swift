@@ -11,6 +11,8 @@ public struct StoreOperation: Sendable {
   public var keepAliveTimeout: Duration = .seconds(20)
   public var isSynced: Bool = true
   public var timesCalls: Bool = false
+  /// `--bump-revision`: how many revisions a new history skips; nil for as many as it takes.
+  public var revisionBump: Int64?
   /// The settings that were given but have no effect, with the reasons; empty if there are none.
   public var leftOut: String = ""
 

@@ -17,9 +17,7 @@ extension SelfRepair {
       members = roster.members
     }
     let salvage: String =
-      damage.isLostTail
-      ? "copy \(files.data), delete \(WriteAheadLog.highWaterMarkPath(in: files.log)) and start the member again"
-      : "run `\(utility("salvage").map(\.shellWord).joined(separator: " "))` and start the member again"
+      "run `\(utility("salvage").map(\.shellWord).joined(separator: " "))` and start the member again"
     if let remains, remains.verdict != .incomplete, remains.isAlone || configuration.forcesNewCluster {
       return "its own files suffice, and going on from them loses \(remains.loss): \(salvage)"
     }
@@ -51,11 +49,17 @@ extension SelfRepair {
       await reports(of: voters), voters.compactMap(\.clientURLs.first)
     )
     guard !endpoints.isEmpty, logs.contains(where: { $0.report?.index ?? last > last }) else {
-      return "If they are lost for good, restart this member once with --force-new-cluster"
+      return "If they are lost for good, restart this member once with --force-new-cluster. If several members were "
+        + "salvaged, do that only with the one that has the best log"
     }
     let own: ClusterMember? = ownMember(among: files.lastPosition?.members ?? [])
     return "If they have none: "
       + LogComparison(own: nil, others: logs).advice(salvage: "", repair: command(endpoints, own, isRemoved: true))
+  }
+
+  /// Whether all of these peers that vote are running. A salvaged member that waits is not.
+  func areVotersRunning(among peers: [ClusterMember]) async -> Bool {
+    await reports(of: peers.filter { !$0.isLearner }).allSatisfy { $0.report != nil }
   }
 
   private func reports(of voters: [ClusterMember]) async -> [LogComparison.Voter] {

@@ -1,42 +1,40 @@
 import Archive
-import MVCC
-import Primitives
 import Replica
 
-/// The revisions that a restore skips, so that clients of every replaced cluster list again.
-public enum RevisionBump {
-  public static let step: Int64 = 1_000_000_000
+// A new history repeats no revision
+// =================================
+//
+// The problem. A restore, a salvage or a forced start goes on from an earlier state. Clients have seen later revisions,
+// and if the store uses those again, a resumed watch silently misses changes. No file says how far the lost history got:
+// the same backup may have been restored before, on machines that are gone.
+//
+// The design. A new history begins at the time of day, in microseconds since 1970, and everything before is compacted. No
+// store sustains a million revisions a second, so no earlier history has reached that number. It stays below 2^53, so
+// programs that read JSON numbers as floating point keep it exact.
+//
+// Founders that are restored apart must begin with the same state, so their restores can't ask the clock. They take a fixed
+// first step, and the cluster takes the rest through its log, before it serves: see `PendingBump`.
 
-  /// The fewest steps that take `revision` well beyond `used`. An archive may lack its cluster's last revisions, and
-  /// founders that see different ends of it must still agree.
-  public static func clearing(_ used: Int64, from revision: Int64) -> Int64 {
-    (max(min(used, 1 << 61) - revision + step / 2, 0) / step + 1) * step
+/// The revisions that a new history skips, so that clients of every earlier history list again.
+public enum RevisionBump {
+  /// The bump where the clock is of no use.
+  public static let step: Int64 = 1_000_000_000
+  /// A time in 2001. A clock below it has not been set, and a revision above it comes from a clock.
+  private static let earliestTime: Int64 = 1_000_000_000_000_000
+
+  /// The bump that takes `revision` beyond `used`, and beyond every revision that is not known.
+  ///
+  /// - Parameter now: microseconds since 1970.
+  public static func clearing(_ used: Int64, from revision: Int64, now: Int64 = ReplicaService.wallClock) -> Int64 {
+    let highest: Int64 = max(min(used, 1 << 61), revision)
+    return now > max(highest, earliestTime) ? now - revision : highest - revision + step
   }
+
+  /// The bump that every founder's restore makes alike. It must not take a revision ahead of the clock.
+  public static func firstStep(from revision: Int64) -> Int64 { revision < earliestTime ? step : 1 }
 
   /// The highest revision in these histories.
   public static func highestRevision(in catalogs: [ArchiveCatalog]) -> Int64 {
     catalogs.flatMap(\.files).map(\.revision).max() ?? 0
-  }
-
-  /// The bump for a founder that is restored to `revision` from an archive.
-  ///
-  /// The last of several founders may be restored when the others already run and archive. It recognizes their history
-  /// by the revision at which that was founded, and takes the same bump.
-  ///
-  /// - Returns: and that history, if there is one.
-  public static func forFounder(at revision: Int64, of source: ArchiveSource, hasRunningPeer: Bool, scratch: Scratch)
-    async throws -> (bump: Int64, joined: String?)
-  {
-    let bump: Int64 = clearing(highestRevision(in: source.catalogs), from: revision)
-    guard hasRunningPeer,
-      let newest = source.catalogs.max(by: { highestRevision(in: [$0]) < highestRevision(in: [$1]) }),
-      case let earlier = clearing(
-        highestRevision(in: source.catalogs.filter { $0.history != newest.history }), from: revision),
-      earlier < bump, let first = newest.spans.first?.snapshot.last
-    else { return (bump, nil) }
-    let founded: Int64? = try await source.read(newest, scratch: scratch) {
-      try $0.state(after: first)?.store.publish().compactRevision.rawValue
-    }
-    return founded == revision + earlier ? (earlier, ArchiveFile.folder(of: newest.history)) : (bump, nil)
   }
 }

@@ -18,7 +18,7 @@ extension StoreConformance {
       // Start each member as if the others were lost. One at a time: a lone member would report the others as removed.
       for name in ReleasedStore.names {
         try store.copy(name, to: "alone")
-        let member = try store.start(name, ["--force-new-cluster"], directory: "alone")
+        let member = try store.start(name, ["--force-new-cluster", "--bump-revision=0"], directory: "alone")
         try store.compare(at: [ReleasedStore.endpoint(name)], "\(name) alone")
         #expect(
           try store.members(at: ReleasedStore.endpoint(name)) == store.expectedMembers.filter { $0.name == name })

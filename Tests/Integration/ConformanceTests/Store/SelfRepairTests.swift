@@ -105,11 +105,30 @@ extension StoreConformance {
       try damageTail(in: cluster)
       #expect(try Peers.martlet!.run(["util", "verify", "--data-dir", cluster.dataDirectory(of: 0)]).status == 1)
       try cluster.start(0)
-      expectExit(cluster, saying: "delete \(mark.path) and start the member again")
+      expectExit(cluster, saying: "util salvage --data-dir")
       try markAtPowerLoss.write(to: mark)
       try cluster.start(0)
       try expectAllKeys(cluster)
       #expect(cluster.log(of: 0).contains("acknowledged writes are lost") && exists("wal/dropped-tail-1", in: cluster))
+    }
+
+    @Test("After a salvage, a lone member uses no revision again") func salvagedRevisions() throws {
+      let cluster = try filled(members: 1)
+      try ctl(cluster)(["put", "last", "vvvv"])
+      cluster.stop(0)
+      try damageTail(in: cluster)
+      try Peers.martlet!.setUp(["util", "salvage", "--data-dir", cluster.dataDirectory(of: 0)])
+      var revisions: Set<Int> = []
+      for _ in 0..<2 {
+        try cluster.start(0)
+        try expectAllKeys(cluster)
+        let fields = try ctl(cluster)(["get", "last", "-w", "fields"])
+        revisions.insert(try #require(fields.firstMatch(of: /"Revision" : (\d+)/).flatMap { Int($0.1) }))
+        let watch = try Peers.martlet!.run(["ctl", "--endpoints", cluster.endpoints, "watch", "last", "--rev=23"])
+        #expect(watch.errors.contains("has been compacted"), "\(watch)")
+        cluster.stop(0)
+      }
+      #expect(revisions.count == 1, "only the first start bumps")
     }
 
     @Test("A lone member starts without its founding snapshot") func foundingSnapshot() throws {

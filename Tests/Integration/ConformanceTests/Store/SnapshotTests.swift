@@ -35,6 +35,7 @@ extension StoreConformance {
       #expect(try util(["status", file, "-w", "table"]).output.contains("| TOTAL KEYS |"))
 
       // Three new members, each from the same file.
+      let begun = Int(Date().timeIntervalSince1970 * 1_000_000)
       let ports = try (0..<3).map { _ in (try Loopback.freePort(), try Loopback.freePort()) }
       let cluster = ports.enumerated().map { "m\($0.offset)=http://127.0.0.1:\($0.element.1)" }
         .joined(separator: ",")
@@ -56,6 +57,7 @@ extension StoreConformance {
               "--listen-peer-urls", "http://127.0.0.1:\(peer)", "--log-level", "warn",
             ]))
       }
+      var revisions: Set<Int> = []
       for (client, _) in ports {
         let isHealthy = waitUntil(seconds: 15) {
           Loopback.get(port: client, path: "/health")?.contains(#""health":"true""#) == true
@@ -65,14 +67,15 @@ extension StoreConformance {
         #expect(try ctl(endpoint, ["get", "k0", "--print-value-only"]) == "new\n")
         let keys = try ctl(endpoint, ["get", "k", "--prefix", "--keys-only"])
         #expect(keys.split(separator: "\n").count == 19)
-        #expect(
-          try ctl(endpoint, ["get", "k0", "-w", "fields"])
-            .contains("\"Revision\" : 1000000023\n"))
+        let fields = try ctl(endpoint, ["get", "k0", "-w", "fields"])
+        revisions.insert(try #require(fields.firstMatch(of: /"Revision" : (\d+)/).flatMap { Int($0.1) }))
         // A client of the lost cluster is told to begin anew.
         #expect(
           try ctl(endpoint, ["watch", "k0", "--rev=20"]).contains(
             "required revision has been compacted"))
       }
+      // The members agree on a revision that no earlier restore of this file has had.
+      #expect(revisions.count == 1 && revisions.allSatisfy { $0 > begun }, "\(revisions)")
       #expect(try ctl("127.0.0.1:\(ports[0].0)", ["put", "k0", "newer"]) == "OK\n")
 
       // Whoever joins gets what the cluster began with. It got the log alone, and was empty.
