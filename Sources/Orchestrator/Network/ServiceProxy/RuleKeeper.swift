@@ -16,6 +16,9 @@ public protocol RuleKeeper: Sendable {
   /// Yields when it is worth asking ``isIntact(_:)``.
   func removals() -> AsyncStream<Void>
 
+  /// Guards what is safe only while a proxy runs, and ends it when the task is cancelled.
+  func supervise() async
+
   /// Takes away all that was applied.
   func remove() async
 }
@@ -23,6 +26,7 @@ public protocol RuleKeeper: Sendable {
 extension RuleKeeper {
   public func isIntact(_ rules: RuleSet) async -> Bool { true }
   public func removals() -> AsyncStream<Void> { AsyncStream { $0.finish() } }
+  public func supervise() async {}
 }
 
 /// Rules that the kernel follows: each change is one nftables transaction.
@@ -31,6 +35,7 @@ public struct NftablesRules: RuleKeeper {
   private static let secondChallenge: Duration = .seconds(1)
 
   private let network: NftScript.Network
+  private let loopback: LoopbackRouting = LoopbackRouting(table: NftScript.table(.v4))
   private let log: Logger
   private let run: @Sendable (String) async throws -> Void
 
@@ -63,7 +68,8 @@ public struct NftablesRules: RuleKeeper {
       if rules.hasV6 { log.warning("IPv6 Services are not routed on this node: its kernel has no IPv6") }
     }
     // Only now is the guard there. Targets on other nodes may be behind any interface.
-    if network.servesLoopback, rules.usesLoopback, old?.usesLoopback != true, !LoopbackRouting.set(true) {
+    let needsLoopback: Bool = network.servesLoopback && rules.usesLoopback
+    if old?.usesLoopback != rules.usesLoopback, await !loopback.setNeeded(needsLoopback) {
       log.warning("node ports may not answer at 127.0.0.1: net.ipv4.conf.all.route_localnet can't be set")
     }
     // Who served to the end of the flows that it had may be gone now, though no rule named it any more.
@@ -85,17 +91,19 @@ public struct NftablesRules: RuleKeeper {
     for family in families(rules) {
       if await NftCommand.isMissing(chain: "\(NftScript.table(family)) services", run: run) { return false }
     }
-    return true
+    return await loopback.check()
   }
 
   public func removals() -> AsyncStream<Void> { NftMonitor.tableRemovals() }
+
+  public func supervise() async { await loopback.supervise() }
 
   public func remove() async { try? await Self.removeAll(run: run) }
 
   /// Removes the Services' tables alone.
   public static func removeServices() async throws {
     // Without a table of ours, the sysctl is another proxy's.
-    if (try? await NftCommand.list(table: NftScript.table(.v4))) != nil { LoopbackRouting.set(false) }
+    if (try? await NftCommand.list(table: NftScript.table(.v4))) != nil { LoopbackRouting.turnOff() }
     try await NftCommand.run(NftCommand.removal(of: NftScript.table(.v4)))
     try? await NftCommand.run(NftCommand.removal(of: NftScript.table(.v6)))
   }
@@ -103,7 +111,7 @@ public struct NftablesRules: RuleKeeper {
   /// Takes away every table that a proxy makes, whichever proxy made it.
   public static func removeAll(run: (String) async throws -> Void = NftCommand.run) async throws {
     // Before its guard goes.
-    LoopbackRouting.set(false)
+    LoopbackRouting.turnOff()
     func removal(_ family: IPFamily) -> String {
       NftCommand.removal(of: NftScript.table(family)) + NftCommand.removal(of: PolicyScript.table(family))
     }

@@ -63,6 +63,7 @@ public actor HostPortTable {
   /// Whether a pod with host ports has had an IPv6 address. Until then the kernel may lack that family.
   private var hasV6: Bool = false
   private let bridge: String
+  private let loopback: LoopbackRouting
   private let apply: @Sendable (String) async throws -> Void
   /// The most recent write. Each write waits for the previous one, so that writes are applied in order.
   private var last: Task<Void, any Error>?
@@ -71,6 +72,7 @@ public actor HostPortTable {
     bridge: String, apply: @escaping @Sendable (String) async throws -> Void = NftCommand.run
   ) {
     self.bridge = bridge
+    loopback = LoopbackRouting(table: Self.table(.v4), interface: bridge)
     self.apply = apply
   }
 
@@ -124,7 +126,11 @@ public actor HostPortTable {
     for family in IPFamily.allCases where isUsed(family) {
       if await NftCommand.isMissing(chain: "\(Self.table(family)) ports", run: apply) { try? await write() }
     }
+    if await !loopback.repair() { try? await write() }
   }
+
+  /// Lets host ports answer at 127.0.0.1 until the task is cancelled. See ``LoopbackRouting``.
+  public func superviseLoopback() async { await loopback.supervise() }
 
   private func isUsed(_ family: IPFamily) -> Bool {
     pods.values.contains { pod in
@@ -142,12 +148,12 @@ public actor HostPortTable {
     let (before, apply, bridge, isEmpty) = (last, apply, bridge, !isUsed(.v4))
     let families: [IPFamily] = hasV6 ? [.v4, .v6] : [.v4]
     let script = families.map { Self.script(Array(pods.values), bridge: bridge, $0) }.joined()
-    let task = Task {
+    let task = Task { [loopback] in
       _ = await before?.result
       // Packets from 127.0.0.1 may go onto the bridge only while the table guards the loopback.
-      if isEmpty { LoopbackRouting.set(false, interface: bridge) }
+      if isEmpty { await loopback.setNeeded(false) }
       try await apply(script)
-      if !isEmpty { LoopbackRouting.set(true, interface: bridge) }
+      if !isEmpty { await loopback.setNeeded(true) }
     }
     last = task
     try await task.value
