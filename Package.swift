@@ -201,7 +201,7 @@ folder("Sources/Orchestrator/Network") {
   library("NodeNetwork", looseImports + optimizedForSize)
     .uses("Linux KubeAPI KubeClient Netfilter Primitives CLinux Logging HostEnvironment")
   library("IngressRules").uses("KubeAPI TextFiles HTTP1Client Patterns Primitives NIOSSL")
-  library("Reachability", strict + unoptimized).uses("IngressRules KubeAPI Primitives NIOSSL")
+  library("Reachability", strict + unoptimized).uses("IngressRules KubeAPI Primitives NIOSSL NodeNetwork")
   library("ClusterDNS", looseImports + optimizedForSize)
     .uses("CLinux DNS HTTP1Client KubeAPI KubeClient Linux Primitives TextFiles Netfilter Prometheus Logging NIOCore")
     .uses("NIOPosix ClusterHealth HostEnvironment")
@@ -236,7 +236,7 @@ folder("Sources/Orchestrator/ControlPlane") {
   library("Controllers", strict + noExclusivityChecks)
     .uses("HostEnvironment Primitives KubeAPI KubeClient IngressRules PKI KubeKinds HTTP1Client ZoneInfo NodeNetwork")
     .uses("Crypto Logging SwiftASN1 X509 NIOCore NIOPosix NIOSSL NIOTLS CommonKinds KubeSchema TLSTrust")
-    .uses("LocalVolumeRules")
+    .uses("LocalVolumeRules ClusterSettings")
   library("Manifests", looseImports + optimizedForSize)
     .uses("Primitives KubeAPI KubeYAML KubeClient TextFiles Crypto Logging HostEnvironment Linux")
 }
@@ -281,10 +281,11 @@ folder("Sources/Cluster") {
   library("PastObjects", strict + unoptimized)
     .uses("Archive Backup EtcdMessages EtcdProto EtcdTransport KubeAPI KubeKinds KubeSchema KubeYAML Linux Machines")
     .uses("MVCC Persistence Primitives Replica RequestHandlers StoreMember LocalVolumeRules Diagnostics")
-    .uses("SnapshotStorage ClusterPlan")
+    .uses("SnapshotStorage ClusterPlan IngressRules NodeNetwork")
   library("Doctor", looseImports + unoptimized)
     .uses("CLinux ClusterDNS ClusterPlan DNS HTTP1Client KubeAPI KubeClient Linux Machines NodeAgent NodeNetwork")
     .uses("IngressRules Primitives Supervisor TransportSecurity SnapshotStorage NIOSSL TLSTrust Containers")
+    .uses("Reachability APIServer Images Diagnostics RequestHandlers ClusterSettings EtcdTransport")
 }
 
 folder("Sources/Testing") {
@@ -356,7 +357,7 @@ folder("Tests/Cluster") {
     .uses("ClusterPlan Primitives Supervisor TestKit KubeAPI Linux Machines NodeAgent PKI X509 RequestHandlers")
     .uses("NodeNetwork")
   tests("BackupTests").uses("Backup SnapshotStorage TestKit ObjectStorage")
-  tests("PastObjectsTests").uses("KubeAPI KubeYAML PastObjects Primitives ClusterPlan")
+  tests("PastObjectsTests").uses("KubeAPI KubeYAML PastObjects Primitives ClusterPlan Machines RequestHandlers TestKit")
   tests("DoctorTests").uses("ClusterPlan Doctor NodeNetwork Primitives SnapshotStorage Supervisor KubeAPI")
 }
 
@@ -392,11 +393,11 @@ folder("Tests/Orchestrator") {
     .uses("NIOHTTP1 NIOPosix Logging NIOCore KubeSchema RequestHandlers APICensus CommonKinds")
   tests("ControllersTests", data: ["Golden"])
     .uses("HostEnvironment KubeAPI KubeClient PKI Controllers IngressRules TestKit KubeKinds Primitives ZoneInfo")
-    .uses("Logging NIOCore KubeSchema")
+    .uses("Logging NIOCore KubeSchema ClusterSettings")
   program("martlet-shim-fixture", strict + unoptimized, in: "ShimFixture")
     .uses("Containers Images Linux Primitives Logging NIOPosix")
   tests("SchedulerTests", data: ["Golden"]).uses("HostEnvironment KubeAPI Scheduler TestKit KubeClient KubeYAML")
-  tests("NodeNetworkTests").uses("NodeNetwork Primitives")
+  tests("NodeNetworkTests").uses("NodeNetwork Primitives KubeAPI")
   tests("ServiceProxyTests", data: ["Golden"])
     .uses("KubeAPI KubeClient Netfilter ServiceProxy TestKit Primitives NIOCore NIOPosix Logging HTTPServer")
   tests("IngressTests")
