@@ -14,11 +14,10 @@ public enum SignInLink {
     return "\(server)/ui/#link=\(secret)"
   }
 
-  /// The message of `martlet up` about the web UI. It has no sign-in link under systemd, where the output goes to a
-  /// log.
+  /// The message of `martlet up` about the web UI. Only a terminal gets a sign-in link: files and pipes end in logs,
+  /// whose readers are no administrators.
   static func invitation(kubeconfig path: String) async -> String {
-    let isJournal = isatty(STDOUT_FILENO) == 0 && ProcessInfo.processInfo.environment["JOURNAL_STREAM"] != nil
-    guard !isJournal, let link = try? await link(Kubeconfig(path: path)) else {
+    guard isatty(STDOUT_FILENO) == 1, let link = try? await link(Kubeconfig(path: path)) else {
       return "To see the cluster in a browser: martlet ui --kubeconfig \(path)"
     }
     return "See it in a browser (the link works once, within 10 minutes; 'martlet ui' prints another):\n\n  \(link)\n"

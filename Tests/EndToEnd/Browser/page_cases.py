@@ -49,8 +49,8 @@ def web_pod(cluster):
     return eventually("a pod of web runs", running)[0]["metadata"]["name"]
 
 
-def signs_in_by_the_link_of_up(cluster, page):
-    page.open(cluster.greeting_link)
+def signs_in_by_a_link(cluster, page):
+    page.open(cluster.first_link)
     page.see("kubernetes-admin", "writes/s", "leads", "on 1 node", "No node fits")
     assert "link" not in page.run("location.href") and page.run("document.cookie") == ""
     page.click("Store")
@@ -321,7 +321,7 @@ def draws_the_overview_while_a_right_is_unknown(cluster, page):
 def refuses_a_viewer_and_ends_with_the_token(cluster, page):
     page.click("Sign out")
     page.see("You have signed out")
-    page.open(cluster.greeting_link)
+    page.open(cluster.first_link)
     page.see("This link was used already")
     page.fill("#token", cluster.viewer("shop", "viewer"))
     page.press("Enter")
@@ -349,7 +349,7 @@ def refuses_a_viewer_and_ends_with_the_token(cluster, page):
 
 
 CASES = [
-    signs_in_by_the_link_of_up,
+    signs_in_by_a_link,
     watches_a_rollout_and_scales,
     reads_logs_and_uses_a_terminal,
     draws_what_full_screen_programs_send,

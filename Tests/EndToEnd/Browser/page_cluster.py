@@ -2,7 +2,6 @@
 network namespace of its own."""
 
 import pathlib
-import re
 import subprocess
 
 from chromium import eventually
@@ -34,7 +33,8 @@ class PageCluster(LocalCluster):
 
     def set_up(self):
         self.start_up(*self.flags)
-        self.greeting_link = re.search(r"https://\S+#link=\S+", self.logs[self.up].read_text())[0]
+        assert "#link=" not in self.logs[self.up].read_text(), "the log of `martlet up` has a sign-in link"
+        self.first_link = self.link()
         self.admin, self.api.seconds = self.api.token, 90
 
     def link(self):

@@ -56,9 +56,7 @@ class LocalCluster(contextlib.ExitStack):
 
     def start(self, name: str, *command: object, stop_signal: int = signal.SIGTERM) -> Process:
         log = self.folder / f"{name}-{len(self.logs)}.log"
-        # `martlet up` prints no sign-in link into the journal.
-        environment = {key: value for key, value in os.environ.items() if key != "JOURNAL_STREAM"}
-        process = start_process([str(word) for word in command], log, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL)
+        process = start_process([str(word) for word in command], log, cwd=self.folder, stdin=subprocess.DEVNULL)
         self.callback(stop_processes, process, seconds=20, how=stop_signal)
         self.logs[process] = log
         return process
