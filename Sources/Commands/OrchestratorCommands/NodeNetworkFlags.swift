@@ -30,6 +30,13 @@ public struct NodeNetworkFlags: ParsableArguments, Sendable {
 
   @Option(
     help: ArgumentHelp(
+      "Whether VXLAN packets between subnets go to the nodes' external addresses, unencrypted (default: false). On a "
+        + "control-plane machine, true applies to all nodes.",
+      valueName: "bool"))
+  public var flannelExternalIp: Bool?
+
+  @Option(
+    help: ArgumentHelp(
       "Whether the node checks its network paths to other nodes with pings (default: true).", valueName: "bool"))
   public var pathProbes: Bool?
 
@@ -92,6 +99,7 @@ public struct NodeNetworkFlags: ParsableArguments, Sendable {
     }
     guard (576...65_000).contains(podMtu ?? 576) else { throw UsageFailure("--pod-mtu must be from 576 to 65000") }
     (options.mode, options.vxlanPort, options.probes) = (mode, port, pathProbes ?? true)
+    options.external = flannelExternalIp.map { $0 ? .asked : .never }
     return options
   }
 

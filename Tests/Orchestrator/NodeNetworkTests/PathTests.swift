@@ -106,12 +106,12 @@ import Testing
     #expect(run(30) { _ in false } ?? 0 <= 420)
   }
 
-  @Test("VXLAN goes to the external address, except between neighbours and behind one NAT")
+  @Test("if asked, VXLAN goes to the external address, except between neighbours and behind one NAT")
   func externalAddress() {
     var (own, other) = (testNode(0), testNode(1))
     other.externalAddresses = [IPAddress(v4Number: 0xC633_6401)]
     func target(_ hop: (IPAddress) -> Peer.Hop?) -> String? {
-      Peer(other.podCIDRs[0], of: other, from: own, linkMTU: 1_500, hop: hop)?.address.description
+      Peer(other.podCIDRs[0], of: other, from: own, linkMTU: 1_500, external: .asked, hop: hop)?.address.description
     }
     #expect(target { .router($0, link: 2) } == "198.51.100.1")
     #expect(target { .neighbour($0) } == "192.168.0.2")

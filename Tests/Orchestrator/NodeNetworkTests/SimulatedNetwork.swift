@@ -59,6 +59,7 @@ struct SimulatedNetwork {
     case .size(let bytes): works && bytes + probe.peer.overhead(paths[side].transport) <= mtu
     case .direct: carries.contains(.routes)
     case .machine: true
+    case .privateTunnel: carries.contains(.vxlan)
     }
   }
 }

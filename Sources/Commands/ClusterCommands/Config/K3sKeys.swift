@@ -9,6 +9,8 @@ enum K3sKeys {
   private static let switches: [String: [String]] = [
     "cluster-init": [], "disable-network-policy": ["--no-network-policy"], "disable-kube-proxy": ["--no-proxy"],
     "disable-agent": ["--no-node"],
+    // The value false only restates k3s's default, so it must not end the paths that an upgraded cluster keeps.
+    "flannel-external-ip": ["--flannel-external-ip=true"],
     // Martlet has neither of these controllers.
     "disable-cloud-controller": [], "disable-helm-controller": [],
     "disable-default-registry-endpoint": ["--extra-config=node.disable-default-registry-endpoint=true"],
@@ -63,7 +65,6 @@ enum K3sKeys {
   private static let groups: [(keys: String, rule: Lacking)] = [
     ("flannel-backend", refused("use 'pod-network' with vxlan or routes; traffic isn't encrypted")),
     ("flannel-conf flannel-cni-conf", refused("there is no flannel; see 'pod-network', 'vxlan-port' and 'pod-mtu'")),
-    ("flannel-external-ip", refused("the pod network uses 'node-ip'; remove this key", unless: "false")),
     ("flannel-ipv6-masq", harmless("pods' IPv6 traffic out of the cluster is always masqueraded", unless: "true")),
     ("vpn-auth vpn-auth-file", refused("start the VPN yourself, and give its address as 'node-ip'")),
     ("egress-selector-mode", harmless("the API server connects to nodes and pods directly", unless: "disabled")),

@@ -2,6 +2,7 @@ import ClusterHealth
 import IngressRules
 import KubeAPI
 import LocalVolumeRules
+import NodeNetwork
 
 /// What the census keeps of one object. Pure.
 protocol CensusEntry: Sendable {
@@ -56,6 +57,7 @@ struct NodeEntry: CensusEntry {
   let takenPort: Int?
   let hasIngress: Bool
   let isControlPlane: Bool
+  let keepsExternalPaths: Bool
   /// Why the node's machine can't hold the cluster's virtual IP.
   let virtualIPProblem: String?
   let allocatable: Room
@@ -73,6 +75,7 @@ struct NodeEntry: CensusEntry {
     takenPort = ports.states.filter { $0.value == .failed }.keys.min()
     hasIngress = ports.http != 0 || ports.https != 0
     isControlPlane = node.isControlPlane
+    keepsExternalPaths = PathOptions.keepsExternalPaths(object)
     virtualIPProblem = node.annotations[NodeView.virtualIPProblemKey].string.flatMap { $0.isEmpty ? nil : $0 }
     trash = VolumeInventory(of: node).map { ($0.trashCount, $0.trashBytes) } ?? (0, 0)
     let amounts = node.allocatable

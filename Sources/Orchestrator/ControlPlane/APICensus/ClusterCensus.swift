@@ -153,6 +153,18 @@ package actor ClusterCensus {
     return .ofPodNetwork(Dictionary(nodes.filter { $0.entry.ready == "True" }.map { ($0.name, $1.unreachable) }) { $1 })
   }
 
+  /// Says that nodes send the pods' traffic to external addresses without having been asked to.
+  package func podNetworkWarnings() async -> [String] {
+    await refresh()
+    let names: [String] = nodes.filter(\.entry.keepsExternalPaths).map(\.object.name)
+    guard let first: String = names.first else { return [] }
+    return [
+      "Pod traffic from \(first)\(names.count > 1 ? " and \(names.count - 1) more" : "") still goes unencrypted to "
+        + "other nodes' external addresses, as before the upgrade, because no private path has answered: connect the "
+        + "nodes' own addresses, or confirm this with --flannel-external-ip=true"
+    ]
+  }
+
   /// The deleted volumes that nodes keep, with the nodes that keep the most; null if there are none.
   package func trash() async -> Value {
     await refresh()

@@ -42,6 +42,12 @@ public final class PingSocket {
   ///
   /// - Parameter size: the minimum size of the whole IP packet.
   public func send(_ token: UInt64, to target: IPAddress, size: Int) {
+    let packet: [UInt8] = request(token, size: size)
+    _ = target.withSocketAddress { sendto(descriptor, packet, packet.count, 0, $0, $1) }
+  }
+
+  /// The ICMP message whose reply this socket receives.
+  func request(_ token: UInt64, size: Int) -> [UInt8] {
     var packet = [UInt8](repeating: 0, count: max(size - (isV6 ? 40 : 20), Self.messageBytes))
     packet.withUnsafeMutableBytes { bytes in
       bytes[0] = isV6 ? 128 : 8
@@ -51,7 +57,7 @@ public final class PingSocket {
       let sum = (0..<Self.messageBytes / 2).reduce(0) { $0 + Int(bytes.load(fromByteOffset: 2 * $1, as: UInt16.self)) }
       bytes.storeBytes(of: ~UInt16(sum % 0xFFFF), toByteOffset: 2, as: UInt16.self)
     }
-    _ = target.withSocketAddress { sendto(descriptor, packet, packet.count, 0, $0, $1) }
+    return packet
   }
 
   /// The tokens of the replies that have arrived, at most `limit`.

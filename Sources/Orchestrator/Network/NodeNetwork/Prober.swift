@@ -31,12 +31,18 @@ struct Prober {
     let own = node.podCIDRs.first { $0.isV6 == other.isV6 }
     let (source, target, size): (IPAddress?, IPAddress, Int) =
       switch probe.kind {
-      case .pods: (own?[1], other[1], 0)
+      case .pods, .privateTunnel: (own?[1], other[1], 0)
       case .size(let bytes): (own?[1], other[1], bytes)
       case .direct: (own?[0], other[0], 0)
       case .machine: (node.addresses.first, probe.peer.address, 0)
       }
-    source.flatMap { sockets[$0] }?.send(probe.token, to: target, size: size)
+    guard let source, let socket = sockets[source] else { return }
+    guard probe.kind == .privateTunnel else { return socket.send(probe.token, to: target, size: size) }
+    guard let local = node.addresses.first, let remote = probe.peer.untriedAddress else { return }
+    let packet = TunnelProbe(
+      source: source, target: target, sourceHardwareAddress: node.tunnelHardwareAddress,
+      targetHardwareAddress: probe.peer.tunnelHardwareAddress, request: socket.request(probe.token, size: size))
+    packet.send(from: local, to: remote, port: settings.options.vxlanPort)
   }
 
   /// Whether the kernel answers the other nodes' probes.

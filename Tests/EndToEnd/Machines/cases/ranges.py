@@ -148,7 +148,7 @@ class ExternalAddresses(PodCase):
         self.addCleanup(forwarding.write_text, forwarding.read_text())
         forwarding.write_text("1")
 
-        first.flags.append(f"--node-external-ip={external[first]}")
+        first.flags += [f"--node-external-ip={external[first]}", "--flannel-external-ip=true"]
         command = self.cluster.found(first).join_command()
         self.assertIn(f"https://{external[first]}:6443", command)
         self.assertIn(f"https://{first.address}:6443", first.join_command("--control-plane"))

@@ -9,6 +9,11 @@ public struct PathOptions: Hashable, Sendable {
     case cni
   }
 
+  /// Whether VXLAN packets go to other nodes' external addresses. See ``ExternalPaths``.
+  public enum ExternalUse: String, Sendable {
+    case never, asked, kept
+  }
+
   static let annotation: String = "martlet.io/pod-network"
 
   public var mode: Mode = .auto
@@ -16,6 +21,8 @@ public struct PathOptions: Hashable, Sendable {
   public var vxlanPort: UInt16 = 8_472
   /// Whether the node sends and answers probes.
   public var probes: Bool = true
+  /// Nil in the annotation of a release before 0.5, and in the settings of an agent without the flag.
+  public var external: ExternalUse?
 
   public init() {}
 
@@ -24,9 +31,13 @@ public struct PathOptions: Hashable, Sendable {
       let port = UInt16(exactly: value["vxlanPort"].int ?? -1)
     else { return nil }
     (self.mode, vxlanPort, probes) = (mode, port, value["probes"] == true)
+    external = ExternalUse(rawValue: value["external"].string ?? "")
   }
 
-  var text: String { #"{"mode":"\#(mode.rawValue)","vxlanPort":\#(vxlanPort),"probes":\#(probes)}"# }
+  var text: String {
+    let use: String = external.map { #","external":"\#($0.rawValue)""# } ?? ""
+    return #"{"mode":"\#(mode.rawValue)","vxlanPort":\#(vxlanPort),"probes":\#(probes)\#(use)}"#
+  }
 }
 
 /// The part of a Node that concerns the pod network.
@@ -39,6 +50,8 @@ public struct ClusterNode: Hashable, Sendable {
   /// Nil for a node of a release that knows only routes, or with another kubelet.
   var options: PathOptions?
   var isReady: Bool = true
+  /// By a label that a worker can't set.
+  var isControlPlane: Bool = false
   /// In RFC 3339, which sorts by time.
   var created: String = ""
   /// The nodes that this node, as their witness, reports as unreachable. See ``Witnesses``.
@@ -62,6 +75,7 @@ public struct ClusterNode: Hashable, Sendable {
       externalAddresses: listed("ExternalIP"),
       options: annotations[PathOptions.annotation].string.flatMap { PathOptions(annotation: $0) })
     isReady = NodeView(node).isReady
+    isControlPlane = NodeView(node).isControlPlane
     created = node["metadata"]["creationTimestamp"].string ?? ""
     unreachable = NodeView(node).unreachableNodes
   }

@@ -11,8 +11,11 @@ extension PathHealth {
   private func diagnosis(vxlanPort: UInt16) -> PathReport.Problem {
     let machine = "\(peer.node) (\(peer.address))"
     let opening = "allow UDP port \(vxlanPort) between the machines, in their firewalls and security groups"
-    let remedy =
+    var remedy =
       transport == .vxlan ? opening : "route \(peer.podCIDR) between the machines, or use VXLAN on both nodes"
+    if transport == .vxlan, peer.hasUnusedAddress {
+      remedy += ". If the machines share no private network, --flannel-external-ip=true uses the external addresses"
+    }
     func problem(_ cause: String, _ remedy: String) -> PathReport.Problem {
       PathReport.Problem(reason: "PathDown", cause: cause, remedy: remedy)
     }

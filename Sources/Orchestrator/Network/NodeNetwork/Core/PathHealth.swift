@@ -28,6 +28,8 @@ struct PathHealth: Sendable {
     static let memoryTicks: Int = 1_500
     /// A path that uses VXLAN probes the direct route again once in this many visits.
     static let directRetry: Int = 25
+    /// A kept path probes the other node's own address once in this many visits.
+    static let privateRetry: Int = 5
     /// An MTU search begins once in this many visits, and lasts `searchVisits` visits.
     static let searchInterval: Int = 150
     static let searchVisits: Int = 12
@@ -45,6 +47,8 @@ struct PathHealth: Sendable {
     case direct
     /// To the node's own address. Its answer only serves the diagnosis.
     case machine
+    /// Like `pods`, but through VXLAN to ``Peer/untriedAddress``.
+    case privateTunnel
   }
 
   private(set) var peer: Peer
@@ -54,6 +58,8 @@ struct PathHealth: Sendable {
   private(set) var mtu: Int?
   /// The number of consecutive unanswered probes, for each kind of probe.
   private(set) var misses: Int = 0
+  /// Whether a `privateTunnel` probe has been answered.
+  private(set) var answersPrivately: Bool = false
   private var directMisses: Int = 0
   private var machineMisses: Int = Limits.misses
   private var visits: Int = 0
@@ -72,6 +78,10 @@ struct PathHealth: Sendable {
 
   var expectedMTU: Int { max(peer.linkMTU - peer.overhead(transport), Peer.leastMTU(for: [peer.podCIDR])) }
   var machineAnswers: Bool { machineMisses < Limits.misses }
+  /// Whether the pods' traffic may depend on the external address that an earlier release has chosen.
+  var needsKeptPath: Bool {
+    peer.untriedAddress != nil && !(transport == .routes && (state == .up || peer.fixedTransport == .routes))
+  }
   /// Whether the next probe shouldn't wait for its turn.
   var isSuspect: Bool { state != .down && (1...Limits.firstMisses).contains(misses) }
 
@@ -109,6 +119,7 @@ struct PathHealth: Sendable {
     } else {
       machineMisses = Limits.misses
     }
+    if needsKeptPath, transport == .vxlan, visits % Limits.privateRetry == 0 { probes.append(.privateTunnel) }
     if answeringSince != nil { probes += searchMTU() }
     misses += 1
     visits += 1
@@ -129,6 +140,7 @@ struct PathHealth: Sendable {
       directMisses = 0
       if transport == .vxlan, peer.fixedTransport == nil { use(.routes) }
     case .machine: machineMisses = 0
+    case .privateTunnel: answersPrivately = true
     }
   }
 

@@ -12,6 +12,11 @@ struct Peer: Hashable, Sendable {
   let podCIDR: CIDR
   /// Where VXLAN packets go.
   let address: IPAddress
+  /// The node's own address, while VXLAN packets go to its external address only because an earlier release sent them
+  /// there.
+  let untriedAddress: IPAddress?
+  /// Whether `--flannel-external-ip` would change `address`.
+  let hasUnusedAddress: Bool
   let tunnelHardwareAddress: [UInt8]
   /// Nil where no direct route is possible or wanted.
   let hop: Hop?
@@ -24,13 +29,19 @@ struct Peer: Hashable, Sendable {
   let linkMTU: Int
 
   /// Nil while `other` has no address.
-  init?(_ podCIDR: CIDR, of other: ClusterNode, from own: ClusterNode, linkMTU: Int, hop find: (IPAddress) -> Hop?) {
+  init?(
+    _ podCIDR: CIDR, of other: ClusterNode, from own: ClusterNode, linkMTU: Int,
+    external use: PathOptions.ExternalUse = .never, hop find: (IPAddress) -> Hop?
+  ) {
     guard let primary = other.addresses.first else { return nil }
     (node, self.podCIDR, self.linkMTU) = (other.name, podCIDR, linkMTU)
     tunnelHardwareAddress = other.tunnelHardwareAddress
     // Two machines behind one NAT have the same external address.
     let external = other.externalAddresses.first { $0.isV6 == primary.isV6 && !own.externalAddresses.contains($0) }
-    address = find(primary) == .neighbour(primary) ? primary : external ?? primary
+    let outside: IPAddress = find(primary) == .neighbour(primary) ? primary : external ?? primary
+    address = use == .never ? primary : outside
+    untriedAddress = use == .kept && outside != primary ? primary : nil
+    hasUnusedAddress = address != outside
     tunnelObstacle = Self.tunnelObstacle(own, other)
     let onlyTunnel = tunnelObstacle == nil && (own.options?.mode == .vxlan || other.options?.mode == .vxlan)
     hop = onlyTunnel ? nil : other.addresses.first { $0.isV6 == podCIDR.isV6 }.flatMap(find)

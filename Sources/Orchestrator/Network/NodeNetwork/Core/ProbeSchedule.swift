@@ -23,7 +23,7 @@ struct ProbeSchedule {
 
   private(set) var paths: [CIDR: PathHealth] = [:]
   private(set) var now: Int = 0
-  /// Set when a path's state, transport or MTU changes. The caller clears it.
+  /// Set when a path's state, transport, MTU or address changes. The caller clears it.
   var hasChanged: Bool = false
   private var turns: [CIDR] = []
   private var nextTurn: Int = 0
@@ -74,9 +74,9 @@ struct ProbeSchedule {
 
   private mutating func change(_ podCIDR: CIDR, _ body: (inout PathHealth) -> Void) {
     guard var path = paths[podCIDR] else { return }
-    let before = (path.state, path.transport, path.mtu)
+    let before = (path.state, path.transport, path.mtu, path.answersPrivately)
     body(&path)
     paths[podCIDR] = path
-    if before != (path.state, path.transport, path.mtu) { hasChanged = true }
+    if before != (path.state, path.transport, path.mtu, path.answersPrivately) { hasChanged = true }
   }
 }
