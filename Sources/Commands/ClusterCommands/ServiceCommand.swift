@@ -17,10 +17,7 @@ struct ServiceCommand: ParsableCommand {
 
     func run() throws {
       let settings = try ServiceSettings.load() ?? .standard
-      for (name, value) in settings.environment ?? [:]
-      where getenv(name.uppercased()) == nil && getenv(name.lowercased()) == nil {
-        setenv(name, value, 0)
-      }
+      settings.restoreEnvironment()
       // The wait must end at SIGTERM, and the new program inherits the mask. A pool's threads block all signals.
       var none = sigset_t()
       sigemptyset(&none)

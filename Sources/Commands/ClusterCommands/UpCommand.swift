@@ -4,6 +4,7 @@ import Linux
 import Logging
 import Machines
 import OrchestratorCommands
+import Primitives
 import Supervisor
 
 /// `martlet up`: everything that this machine runs of a cluster.
@@ -42,6 +43,12 @@ struct UpCommand: AsyncParsableCommand {
   var config: String?
 
   @OptionGroup var machine: MachineFlags
+
+  @Option(
+    help: ArgumentHelp(
+      "With --service, which keeps the service's other flags: remove the flag NAME and all flags NAME-*, the PART.FLAG "
+        + "of an --extra-config, or all. May be repeated.", valueName: "name"))
+  var unsetFlag: [String] = []
 
   @Option(
     help: ArgumentHelp(
@@ -84,8 +91,9 @@ struct UpCommand: AsyncParsableCommand {
       throw error
     }
     if let name = options.nodeName, options.nodeCount > 0 { try NodeName.check(name, origin: "--node-name") }
+    guard machine.service || unsetFlag.isEmpty else { throw UsageFailure("--unset-flag needs --service") }
     if machine.service {
-      var arguments: [String] = Array(CommandLine.arguments.dropFirst())
+      var arguments: [String] = ServiceFlags.withoutUnsetting(Array(CommandLine.arguments.dropFirst()))
       // The service reads the file at each start, but other commands look for its data directory in its arguments.
       if let config { arguments.insert(contentsOf: try UpConfigFile(path: config).arguments(of: "data-dir"), at: 1) }
       return try await SystemService.install(arguments: arguments, join: options.join)

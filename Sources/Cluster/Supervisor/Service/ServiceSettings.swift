@@ -46,6 +46,14 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
     if let key = join?.certificateKey { arguments += [JoinCredential.certificateKey.flag, key] }
   }
 
+  /// Sets the saved variables that this process has in neither spelling.
+  public func restoreEnvironment() {
+    let missing: [String: String] = (environment ?? [:]).filter { name, _ in
+      getenv(name.uppercased()) == nil && getenv(name.lowercased()) == nil
+    }
+    for (name, value) in missing { setenv(name, value, 0) }
+  }
+
   /// Removes the join secrets from the service's stored command after a join, if that command uses `directory`.
   static func forgetJoinCredentials(of directory: String) throws {
     guard let stored = try? load(), stored.runs(directory) else { return }
@@ -71,7 +79,7 @@ public struct ServiceSettings: Codable, Equatable, Sendable {
   }
 
   /// Whether `directory` is the data directory, by whatever path.
-  func runs(_ directory: String) -> Bool {
+  public func runs(_ directory: String) -> Bool {
     func resolved(_ path: String) -> String { URL(filePath: path).resolvingSymlinksInPath().standardized.path }
     return resolved(NodeFiles.absolute(directory)) == resolved(dataDirectory)
   }

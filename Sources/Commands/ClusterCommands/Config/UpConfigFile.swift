@@ -130,7 +130,7 @@ struct UpConfigFile {
   }
 
   private static func arguments(_ key: String, _ value: Value, isSwitch: Bool) throws -> [String] {
-    guard !["config", "service", "help", "version"].contains(key) else {
+    guard !["config", "service", "unset-flag", "help", "version"].contains(key) else {
       throw UsageFailure("give this flag on the command line")
     }
     guard key.first != "-", !key.contains("=") else { throw UsageFailure("write a flag's name without dashes") }
@@ -161,7 +161,7 @@ struct UpConfigFile {
     words.map { $0.hasPrefix("--") ? String($0.dropFirst(2).prefix { $0 != "=" }) : nil }
   }
 
-  private static func withAlternatives(_ words: [String]) -> Set<String> {
+  static func withAlternatives(_ words: [String]) -> Set<String> {
     let names: Set<String> = Set(flagNames(words).compactMap(\.self))
     return alternatives.filter { !$0.isDisjoint(with: names) }.reduce(names) { $0.union($1) }
   }

@@ -100,7 +100,7 @@ class Bench:
 
     def start(self, *flags: str) -> str:
         """Starts the virtual machine's service, or restarts it with other flags. Returns the command's output."""
-        return self.vm.run(shlex.join([*self._command, "--service", *self._flags, *flags]), seconds=1800)
+        return self.vm.run(shlex.join([*self._command, "--service", "--unset-flag=all", *self._flags, *flags]), seconds=1800)
 
     def close(self) -> None:
         self.vm.lose_power()
