@@ -44,6 +44,9 @@ struct APIServerIdentityFlags: ParsableArguments {
         + "webhooks and policies from files."))
   var admissionControlConfigFile: String = ""
 
+  /// Where `martlet up` has put its copy of the cluster's admission files.
+  @Option(help: .hidden) var admissionFileRoot: String = ""
+
   // What is always so here. Lists add up when they are repeated, as kube-apiserver's do.
   @Option(help: .hidden) var allowPrivileged = "true"
   @Option(help: .hidden) var enableAdmissionPlugins: [String] = []
@@ -78,7 +81,7 @@ struct APIServerIdentityFlags: ParsableArguments {
     if !admissionControlConfigFile.isEmpty {
       do {
         configuration.admission = try AdmissionConfiguration(
-          file: admissionControlConfigFile, alwaysOn: Self.plugins.map(String.init))
+          file: admissionControlConfigFile, below: admissionFileRoot, alwaysOn: Self.plugins.map(String.init))
       } catch {
         throw UsageFailure("--admission-control-config-file \(admissionControlConfigFile)", cause: error)
       }

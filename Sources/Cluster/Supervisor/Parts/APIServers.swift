@@ -13,6 +13,7 @@ struct APIServers: Part {
   let shape: ClusterShape
   let processes: ProcessTable
   let access: APIAccess
+  let admission: AdmissionFiles
 
   func start() async throws {
     for index in shape.apiPorts.indices {
@@ -25,7 +26,7 @@ struct APIServers: Part {
           throw StartFailure("cannot create \(directory)/pki: \(errorText(errno))")
         }
       }
-      try processes.launch(shape.numbered("apiserver", index), shape.apiServerArguments(index))
+      try processes.launch(shape.numbered("apiserver", index), shape.apiServerArguments(index) + admission.arguments)
     }
   }
 

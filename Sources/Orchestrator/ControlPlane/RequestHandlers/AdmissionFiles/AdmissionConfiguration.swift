@@ -17,12 +17,17 @@ package struct AdmissionConfiguration: Sendable {
   var folders: [StaticManifests.Plugin: String] = [:]
   /// Each webhook plugin's `kubeConfigFile`.
   var kubeconfigs: [StaticManifests.Plugin: String] = [:]
+  /// The files that were read, by path.
+  private(set) var documents: [String: [UInt8]] = [:]
+  /// The folder that stands for `/` in every path, for an ``AdmissionCopy``. Empty for the machine's own files.
+  private(set) var fileRoot: String = ""
 
   package init() {}
 
-  /// - Parameter alwaysOn: the plugins that may be listed without a configuration.
-  package init(file path: String, alwaysOn: [String] = []) throws {
-    let root: ConfigurationField = try Self.document(at: path)
+  /// - Parameter alwaysOn: the plugins that may be listed without a configuration; nil for all.
+  package init(file path: String, below fileRoot: String = "", alwaysOn: [String]? = []) throws {
+    self.fileRoot = fileRoot
+    let root: ConfigurationField = try document(at: path)
     try root.expect("AdmissionConfiguration", Self.serverVersion, "apiserver.k8s.io/v1alpha1")
     try root.allow("apiVersion", "kind", "plugins")
     var seen: Set<String> = []
@@ -31,13 +36,16 @@ package struct AdmissionConfiguration: Sendable {
       let (name, file): (String, String) = (try entry["name"].requiredText(), try entry["path"].text())
       guard seen.insert(name).inserted else { throw entry["name"].error("\(name) is listed twice") }
       if file.isEmpty {
-        if entry["configuration"].value.isNull, alwaysOn.contains(name) { continue }
+        if entry["configuration"].value.isNull, alwaysOn?.contains(name) != false { continue }
         try add(name, entry["configuration"])
         continue
       }
       guard entry["configuration"].value.isNull else { throw entry.error("give path or configuration, not both") }
       let resolved: String = ConfigurationField.path(file, besides: path)
-      do { try add(name, try Self.document(at: resolved)) } catch {
+      do {
+        let settings: ConfigurationField = try document(at: resolved)
+        try add(name, settings)
+      } catch {
         throw ConfigurationError("\(entry["path"].path): \(resolved)", cause: error)
       }
     }
@@ -46,8 +54,10 @@ package struct AdmissionConfiguration: Sendable {
   package var limitsEvents: Bool { !eventLimits.isEmpty }
   package var hasStaticManifests: Bool { !folders.isEmpty }
 
-  private static func document(at path: String) throws -> ConfigurationField {
-    ConfigurationField(value: try YAML.document(in: try ConfigurationField.bytes(ofFile: path)), path: "")
+  private mutating func document(at path: String) throws -> ConfigurationField {
+    let bytes: [UInt8] = try ConfigurationField.bytes(ofFile: fileRoot + path)
+    documents[path] = bytes
+    return ConfigurationField(value: try YAML.document(in: bytes), path: "")
   }
 
   private mutating func add(_ name: String, _ settings: ConfigurationField) throws {
@@ -76,7 +86,7 @@ package struct AdmissionConfiguration: Sendable {
       try settings.allow("apiVersion", "kind", "staticManifestsDir")
     }
     kubeconfigs[plugin] = try Self.absolutePath(settings["kubeConfigFile"])
-    folders[plugin] = try Self.absolutePath(settings["staticManifestsDir"])
+    folders[plugin] = try Self.absolutePath(settings["staticManifestsDir"]).map { [fileRoot] in fileRoot + $0 }
   }
 
   /// Nil where the field is absent or empty.

@@ -12,8 +12,8 @@ import TextFiles
 
 /// An ``AdmissionConfiguration`` at work: the manifests and credentials that it names, and the buckets for events.
 ///
-/// All of it is local to one API server. The store holds none of it, so that nobody can lift a restriction through the
-/// API or by restoring a snapshot. Servers compare their ``report``s to find out that their files differ.
+/// An API server reads all of it from files, so that nobody can lift a restriction through the API. `martlet up` gives a
+/// machine without such files an ``AdmissionCopy``. Servers compare their ``report``s to find out that their files differ.
 package final class ConfiguredAdmission: Sendable {
   private enum Limits {
     /// How often the webhooks' credentials are read again. Source: client-go, for token files.
@@ -35,7 +35,7 @@ package final class ConfiguredAdmission: Sendable {
   {
     (self.configuration, self.logger, podSecurity) = (configuration, logger, configuration.podSecurity)
     events = Mutex(EventRateLimit(configuration.eventLimits))
-    logins = Mutex(try configuration.kubeconfigs.mapValues(Self.readLogins))
+    logins = Mutex(try configuration.kubeconfigs.mapValues { try Self.readLogins($0, below: configuration.fileRoot) })
     var sources: [StaticManifests.Plugin: StaticManifestSource] = [:]
     for plugin in StaticManifests.Plugin.allCases {
       guard let path: String = configuration.folders[plugin] else { continue }
@@ -46,9 +46,11 @@ package final class ConfiguredAdmission: Sendable {
     self.sources = sources
   }
 
-  private static func readLogins(_ path: String) throws -> WebhookLogins {
+  private static func readLogins(_ path: String, below root: String) throws -> WebhookLogins {
     do {
-      return try WebhookLogins(kubeconfig: path) { try TextFile.read($0, limit: ConfigurationField.Limits.fileBytes) }
+      return try WebhookLogins(kubeconfig: path) {
+        try TextFile.read(root + $0, limit: ConfigurationField.Limits.fileBytes)
+      }
     } catch {
       throw ConfigurationError("kubeConfigFile \(path)", cause: error)
     }
@@ -87,7 +89,9 @@ package final class ConfiguredAdmission: Sendable {
   private func followLogins(of plugin: StaticManifests.Plugin, _ path: String) async {
     while (try? await Task.pause(for: Limits.loginInterval)) != nil {
       do {
-        let found: WebhookLogins = try await Disk.onThread { try Self.readLogins(path) }
+        let found: WebhookLogins = try await Disk.onThread { [configuration] in
+          try Self.readLogins(path, below: configuration.fileRoot)
+        }
         logins.withLock { $0[plugin] = found }
       } catch {
         logger.warning("keeping the previous credentials for webhooks: {error}", metadata: ["error": "\(error)"])
