@@ -459,8 +459,10 @@ def check_loopback():
         host.ip(f"route add 127.0.0.1 via {gateway}")
     attempts = [(host, "127.0.0.1", "tcp/2379") for host in [outside, web]]
     expect("the loopback is closed to others", dict.fromkeys(attempts))
-    n1.nft("flush chain ip martlet loopback")
+    n1.nft("insert rule ip martlet loopback accept")
     expect("it is the guard that closes it", dict.fromkeys(attempts, "n1"))
+    n1.nft("flush chain ip martlet loopback")
+    expect("a guard that is emptied comes back", {**dict.fromkeys(attempts), (n1, "127.0.0.1", "tcp/30080"): "cart"})
     return attempts
 
 
@@ -474,7 +476,8 @@ def check_addresses():
     service("classy", {"app": "db"}, 444, type="LoadBalancer", loadBalancerClass="example.com/other")
     service("local", {"app": "cart"}, 445, type="LoadBalancer", externalTrafficPolicy="Local")
     clients = [" " + tested("192.0.2.99/32")]
-    service("guarded", {"app": "db"}, 446, type="LoadBalancer", loadBalancerSourceRanges=clients)
+    service("guarded", {"app": "db"}, 446, type="LoadBalancer", loadBalancerSourceRanges=clients, more={"nodePort": 30046})
+    n1.listen("tcp/445")
     n1.listen("tcp/32379", "127.0.0.1")
     n1.listen("tcp/443", "127.0.0.53")
     wanted = {(n1, "127.0.0.1", "tcp/32379"): "n1", (n1, "127.0.0.53", "tcp/443"): "n1"}
@@ -483,11 +486,13 @@ def check_addresses():
             wanted[source, address, "tcp/30080"] = "cart"
             wanted[source, address, "tcp/443"] = "web"
             wanted[source, address, "tcp/444"] = None
-            wanted[source, address, "tcp/446"] = "db" if source is outside else None
+            for port in ["tcp/446", "tcp/30046"]:
+                wanted[source, address, port] = "db" if source is outside else None
         wanted[source, n1.address, "tcp/81"] = "cart"
     wanted[outside, n2.address, "tcp/445"] = f"cart {outside.address}"
-    wanted[outside, n1.address, "tcp/445"] = None
-    wanted[web, n2.address, "tcp/445"] = wanted[n1, n1.address if V6 else "127.0.0.1", "tcp/445"] = "cart"
+    # The status omits node 1, which therefore keeps its port.
+    wanted[outside, n1.address, "tcp/445"] = "n1"
+    wanted[web, n2.address, "tcp/445"] = wanted[n1, n2.address, "tcp/445"] = "cart"
     expect("node ports, external addresses and load balancers", wanted)
 
     health = api("GET", f"{SERVICES}/local")["spec"]["healthCheckNodePort"]
@@ -668,8 +673,10 @@ def check_health_and_cleanup():
     assert n1.get(10256, "/livez")[0] == 200
     print("health port")
 
+    assert n1.sysctl("ipv4/conf/all/route_localnet") == ("1" if "4" in FAMILIES else "0")
     n1.proxy.terminate()
     assert n1.proxy.wait() == 0 and n1.nft("list tables").count("martlet") == 2 + V6 + len(FAMILIES)
+    assert n1.sysctl("ipv4/conf/all/route_localnet") == "0", "nobody watches the guard any more"
     with n1.inside():
         assert start("cleanup", "proxy", "--cleanup").wait() == 0
     assert n1.nft("list tables") == "" and n1.sysctl("ipv4/conf/all/route_localnet") == "0"

@@ -13,11 +13,13 @@ import Testing
 /// | `service web 80 53/UDP [local] [type=] [class=] [nodePort=]` | a Service's spec; its age and status stay |
 /// | `service web 80 ips=A,B [inherited]` | with `externalIPs`, which were served before the controller started |
 /// | `annotate n1 KEY` | the input becomes the node's annotation `martlet.io/KEY` |
+/// | `label n1 KEY VALUE` | a label of a node, or of a Service |
+/// | `restrict web [KEY VALUE] [ranges=A,B]` | the Service's only annotation, and its `loadBalancerSourceRanges` |
 /// | `ingress [none [briefly]] [yield=shop/web]` | whether Martlet serves an Ingress, and which Service may take its ports |
 /// | `stuck web` | writes of this Service's status fail, until the next `stuck` |
 /// | `shadowed` | the node ports that don't get their traffic |
 /// | `pods web n1 …` | the nodes with a ready pod of it |
-/// | `hostport agent n1 80 [app=web]` | a pod with a host port; a Service selects the pods with its name as `app` |
+/// | `hostport agent n1 80 [app=web] [ip=] [hostNetwork]` | a pod with a host port; Service web selects `app=web` |
 /// | `foreign web 198.51.100.1` | another controller writes its address |
 /// | `remove web`, `disable` | |
 struct LoadBalancerWorld {
@@ -53,6 +55,14 @@ struct LoadBalancerWorld {
       nodes[name] = node
     case "annotate":
       nodes[name]?["metadata"]["annotations"]["martlet.io/" + words[0]] = Value(command.input.filter { $0 != "\n" })
+    case "label":
+      nodes[name]?["metadata"]["labels"][words[0]] = Value(words[1])
+      services[name]?["metadata"]["labels"][words[0]] = Value(words[1])
+    case "restrict":
+      services[name]?["metadata"]["annotations"] = [:]
+      if words.count == 2 { services[name]?["metadata"]["annotations"][words[0]] = Value(words[1]) }
+      let ranges: [String] = (command.value("ranges") ?? "").split(separator: ",").map(String.init)
+      services[name]?["spec"]["loadBalancerSourceRanges"] = Value(ranges)
     case "ingress":
       ingressMayReturn = command.has("briefly")
       let annotations: Value = [IngressClasses.yieldAnnotation: Value(command.value("yield"))]
@@ -84,10 +94,12 @@ struct LoadBalancerWorld {
       slices["shop/\(name)"] = [["ports": [["port": 80]], "endpoints": .array(words.map { ["nodeName": Value($0)] })]]
     case "hostport":
       let labels: Value = ["app": Value(command.value("app") ?? "other")]
-      let container: Value = ["ports": [["hostPort": Value(Int(words[1]) ?? 0)]]]
+      let container: Value = ["ports": [["hostPort": Value(Int(words[1]) ?? 0), "hostIP": Value(command.value("ip"))]]]
       pods[name] = [
         "metadata": ["namespace": "shop", "name": Value(name), "labels": labels],
-        "spec": ["nodeName": Value(words[0]), "containers": [container]],
+        "spec": [
+          "nodeName": Value(words[0]), "hostNetwork": Value(command.has("hostNetwork")), "containers": [container],
+        ],
       ]
     case "foreign": services[name]?["status"]["loadBalancer"]["ingress"] = [["ip": Value(words[0])]]
     case "remove": (services[name], pods[name]) = (nil, nil)

@@ -108,8 +108,8 @@ package actor MachinePlanner {
   private static func openPorts(of service: Value) -> [Int]? {
     let spec: Value = service["spec"]
     guard spec["type"] == "LoadBalancer" else { return nil }
-    guard ServiceView(service).condition("NodeLoadBalancer")?["status"] == "True",
-      spec["externalTrafficPolicy"] != "Local", spec["loadBalancerSourceRanges"].isEmpty
+    guard ServiceView(service).condition(ServiceGrant.balancerCondition)?["status"] == "True",
+      spec["externalTrafficPolicy"] != "Local", BalancerClients(service)?.networks == nil
     else { return [] }
     return spec["ports"].elements.filter { $0["protocol"] == "TCP" }.compactMap { $0["port"].int }
   }

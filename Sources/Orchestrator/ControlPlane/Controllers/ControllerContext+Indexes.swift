@@ -1,5 +1,6 @@
 import KubeAPI
 import KubeClient
+import NodeNetwork
 
 /// The indexes of the shared informers.
 extension ControllerContext {
@@ -62,7 +63,7 @@ extension ControllerContext {
       return JobController.trackingJob(of: view).map { ["\(view.namespace)/\($0)"] } ?? []
     }
     pods.addIndex(byDaemonNode) { DaemonSetPlan.site(of: PodView($0)).map { [$0] } ?? [] }
-    pods.addIndex(byHostPort) { PodView($0).translatedPorts.map(\.port) }
+    pods.addIndex(byHostPort) { PodView($0).declaredPorts.map(\.port) }
     pods.addIndex(byNode) { pod in
       let node = PodView(pod).nodeName
       return node.isEmpty ? [] : [node]

@@ -1,4 +1,6 @@
 import KubeAPI
+import NodeNetwork
+import Primitives
 
 /// The hops from a Service to its pods.
 struct ServiceHops {
@@ -62,7 +64,11 @@ struct ServiceHops {
     if !nodePorts.isEmpty { text += " On the nodes: port \(listed(nodePorts))." }
     if !outside.isEmpty { text += " From outside: \(listed(outside))." }
     if case .pod = source { return Hop(.ok, text) }
-    for (type, subject) in [("NodeLoadBalancer", "load balancer"), ("ExternalIPs", "external IPs")] {
+    let pending: String = BalancerClients.keepPendingAnnotation
+    if service.type == "LoadBalancer", service.annotations.has(pending), outside.isEmpty {
+      return Hop(.warning, "The annotation \(pending) keeps the load balancer without an address. \(text)")
+    }
+    for (type, subject) in [(ServiceGrant.balancerCondition, "load balancer"), ("ExternalIPs", "external IPs")] {
       guard let condition = service.condition(type), let message = condition["message"].string else { continue }
       if condition["status"] != "True" {
         return Hop(.broken, "Nothing is served at the \(subject): \(message). \(text)")
@@ -74,9 +80,10 @@ struct ServiceHops {
     if service.type == "LoadBalancer", service.object.balancerAddresses.isEmpty {
       return Hop(.broken, "The load balancer has no address: see the Service's events. \(text)")
     }
-    let ranges = spec["loadBalancerSourceRanges"].strings
+    let enforced: [CIDR]? = BalancerClients(service.object)?.networks
+    let ranges: [String] = enforced?.map(\.description) ?? spec["loadBalancerSourceRanges"].strings
     if !ranges.isEmpty {
-      let bypass: String = nodePorts.isEmpty ? "" : ", but a node port admits everyone"
+      let bypass: String = nodePorts.isEmpty || enforced != nil ? "" : ", but a node port admits everyone"
       return Hop(.warning, "The load balancer admits only \(listed(ranges))\(bypass). \(text)")
     }
     return Hop(.ok, nodePorts.isEmpty && outside.isEmpty ? text + " It has no address for outside clients." : text)

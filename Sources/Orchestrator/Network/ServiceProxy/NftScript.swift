@@ -8,6 +8,7 @@ import Primitives
 ///   chain prerouting, output   ──▶ chain services: ClusterIPs and node ports, by two maps
 ///   map   addresses, nodePorts ──▶ chain s-ID (a service port) ──▶ a target, at random
 ///   map   guarded              ──▶ chain g-ID: drops clients that a load balancer's address isn't for
+///   map   nodePorts            ──▶ chain n-ID: the same for the node port of the built-in load balancer
 ///   set   closed, closedPorts      what nobody serves: TCP is reset at once, the rest refused
 ///   set   served                   addresses of services: their other ports are refused, too
 ///   set   pluginServices           those whose pods a CNI plug-in connects (``ServicePort/hasPluginPods``)
@@ -189,8 +190,8 @@ public struct NftScript {
         }
         if let number = port.nodePort {
           put(
-            port.externalTargets, "nodePorts", "closedPorts", port.key(number), "x-\(id)", port,
-            leadsInsiders: port.leadsInsiders)
+            port.externalTargets, "nodePorts", "closedPorts", port.key(number),
+            port.guardsNodePort ? "n-\(id)" : "x-\(id)", port, leadsInsiders: port.leadsInsiders)
         }
         for target in port.reachable {
           let pair = "\(target.address) . \(target.address)"
@@ -319,6 +320,7 @@ extension ServicePort {
         own += rules(id, externalTargets)
       }
       chains["x-\(id)"] = own
+      if guardsNodePort { chains["n-\(id)"] = clientNetworks.map { "\(family) saddr \($0) goto x-\(id)" } + ["drop"] }
     }
     return chains
   }

@@ -105,6 +105,8 @@ public struct ServicePort: Equatable, Sendable {
   public var guardedAddresses: [String] = []
   /// The networks of those clients.
   public var clientNetworks: [String] = []
+  /// Whether only those clients may use the node port, too.
+  public var guardsNodePort: Bool = false
   /// Endpoints on unreachable nodes, whose connections are to be cut. Empty unless another endpoint serves.
   public var lost: Set<Target> = []
   /// Of all its addresses and targets.
@@ -218,21 +220,15 @@ extension RuleSet {
         $0["ipMode"].string == "Proxy" ? nil : $0["ip"].string
       }.compactMap(family.address)
     }
-    let granted = grants(of: service, "NodeLoadBalancer").flatMap { type == "LoadBalancer" && !$0.isEmpty ? $0 : nil }
-    if granted != nil { balancer += place.addresses.filter { IPFamily(of: $0) == family && !balancer.contains($0) } }
-    let externalGrants = grants(of: service, "ExternalIPs")
+    let grant = ServiceGrant(of: service).flatMap { type == "LoadBalancer" && !$0.words.isEmpty ? $0 : nil }
+    let ownAddresses = place.addresses.filter { IPFamily(of: $0) == family && !balancer.contains($0) }
+    let externalGrants = ServiceGrant(of: service, type: "ExternalIPs")?.words
     let externalIPs = spec["externalIPs"].strings.compactMap(family.address).filter {
       externalGrants?.contains($0) != false && !place.gateways.contains($0)
     }
-    let clients = spec["loadBalancerSourceRanges"].strings
-    var ranges: [CIDR] = clients.compactMap { CIDR($0.filter { !$0.isWhitespace })?.masked }
-      .filter { IPFamily($0.address) == family }
-    // A node that holds a load balancer's address also connects from that address. The built-in load balancer's
-    // addresses are those of other nodes, which the ranges may be meant to exclude.
-    if granted == nil, ranges.contains(where: { range in place.nodeIPs.contains { range.contains($0) } }) {
-      ranges += balancer.compactMap { IPAddress($0) }.map { CIDR(host: $0) }
-    }
-    let networks: [String] = ranges.map(\.description)
+    let builtIn = BalancerClients(service)
+    let clients: [CIDR]? = builtIn.map(\.networks) ?? foreignClients(of: service, at: balancer, for: place, family)
+    let networks: [String] = (clients ?? []).filter { IPFamily($0.address) == family }.map(\.description)
     let internalIsLocal = spec["internalTrafficPolicy"].string == "Local"
     let externalIsLocal = spec["externalTrafficPolicy"].string == "Local"
     let affinity: Int64? =
@@ -251,10 +247,14 @@ extension RuleSet {
       func isOpen(at address: String) -> Bool {
         text != place.tunnelPort && !(place.reservedPorts.contains(text) && place.addresses.contains(address))
       }
-      // A port that was added a moment ago may be one that the controller is going to refuse.
-      let isGranted = granted?.contains(text) ?? true
       let external = externalGrants?.contains(text) == false ? [] : externalIPs.filter(isOpen)
-      let balanced = isGranted ? balancer.filter(isOpen) : []
+      // A port that was added a moment ago may be one that the controller is going to refuse.
+      var balanced = balancer.filter { grant?.opens(text, atListed: $0) ?? true }
+      // The status omits a node without a local endpoint. One whose last pod is terminating still serves its clients.
+      if let grant, !externalIsLocal || !endpoints.targets(on: place.name).isEmpty {
+        balanced += ownAddresses.filter { grant.opens(text, on: place.name, at: $0) }
+      }
+      balanced = balanced.filter(isOpen)
       let nodePort = port["nodePort"].int.flatMap {
         (1...65_535).contains($0) && !place.reserves($0, transport) ? $0 : nil
       }
@@ -264,22 +264,27 @@ extension RuleSet {
         targets: internalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         externalTargets: externalIsLocal ? endpoints.targets(on: place.name) : endpoints.targets(near: place),
         keepsSource: externalIsLocal, affinitySeconds: affinity,
-        guardedAddresses: clients.isEmpty ? [] : balanced, clientNetworks: networks, lost: endpoints.lost,
+        guardedAddresses: clients == nil ? [] : balanced, clientNetworks: networks, lost: endpoints.lost,
         family: family)
       if internalIsLocal, externalIsLocal { compiled.insiderTargets = endpoints.targets(near: place) }
       compiled.others = endpoints.serving.subtracting(compiled.reachable).sorted()
       compiled.hasPluginPods = hasPluginPods
+      compiled.guardsNodePort = nodePort != nil && builtIn?.networks != nil
       return compiled
     }
   }
 
-  /// The ports, as `80/TCP`, and the addresses that the controller has granted; nil without a condition of that type.
-  ///
-  /// `LoadBalancerPlan` writes the condition: `Serves 80/TCP, 443/TCP at 192.0.2.1; what it doesn't serve`.
-  private static func grants(of service: Value, _ type: String) -> Set<String>? {
-    guard let condition = AnyObjectView(service).condition(type) else { return nil }
-    guard condition["status"] == "True", let message = condition["message"].string else { return [] }
-    return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
+  /// The networks that may use the addresses of another controller's load balancer; nil if all may. As in kube-proxy,
+  /// only the field counts.
+  private static func foreignClients(
+    of service: Value, at addresses: [String], for place: NodePlace, _ family: IPFamily
+  ) -> [CIDR]? {
+    let listed: [String] = service["spec"]["loadBalancerSourceRanges"].strings
+    if listed.isEmpty { return nil }
+    let ranges: [CIDR] = BalancerClients.networks(listed).filter { IPFamily($0.address) == family }
+    // A node that holds a load balancer's address also connects from that address.
+    guard ranges.contains(where: { range in place.nodeIPs.contains { range.contains($0) } }) else { return ranges }
+    return ranges + addresses.compactMap { IPAddress($0) }.map { CIDR(host: $0) }
   }
 
   /// Whether a service is for another proxy to serve. Source: Kubernetes, "Well-Known Labels", `service-proxy-name`.

@@ -1,5 +1,6 @@
 import IngressRules
 import KubeAPI
+import NodeNetwork
 import Primitives
 
 /// Computes the node addresses at which requests reach the built-in Ingress. Pure.
@@ -53,7 +54,7 @@ struct IngressReach: Equatable {
 
   /// - Parameters:
   ///   - services: returns the Services with the given port in their `outsidePorts`, in a fixed order.
-  ///   - pods: returns the pods with the given port in their `translatedPorts`, in a fixed order.
+  ///   - pods: returns the pods with the given port in their `declaredPorts`, in a fixed order.
   ///   - listeners: returns the pods with the given socket in their `sockets`, in a fixed order.
   init(
     nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value],
@@ -76,7 +77,7 @@ struct IngressReach: Equatable {
           ?? (services(text).map(ServiceView.init), Dictionary(grouping: pods(text).map(PodView.init), by: \.nodeName))
         rivals[port] = found
         let pod = found.podsByNode[NodeView(node).name]?.first { $0.takes(text, at: address) }
-        let service = found.services.first { Self.takes($0, port, at: address) }
+        let service = found.services.first { Self.takes($0, port, on: NodeView(node).name, at: address) }
         entrance.holders[port] =
           pod.map { Holder($0, kind: "Pod", port: port) } ?? service.map { Holder($0, kind: "Service", port: port) }
         if entrance.holders[port] == nil, entrance.ports.states[port] == .failed {
@@ -124,7 +125,7 @@ struct IngressReach: Equatable {
   }
 
   /// Whether the Service intercepts this port at this address. Mirrors `RuleSet.compile`, which generates the rules.
-  private static func takes(_ service: ServiceView, _ port: Int, at address: String) -> Bool {
+  private static func takes(_ service: ServiceView, _ port: Int, on node: String, at address: String) -> Bool {
     guard ServiceEndpoints.families(service).contains(IPAddress.isV4(address) ? "IPv4" : "IPv6") else { return false }
     let (view, text) = (AnyObjectView(service.object), "\(port)/TCP")
     if LoadBalancerPlan.ports(view, "nodePort").contains(text) { return true }
@@ -136,9 +137,11 @@ struct IngressReach: Equatable {
       return true
     }
     guard service.type == "LoadBalancer" else { return false }
-    // The built-in load balancer has its ports on every node, also on those that its status doesn't list.
-    let granted = LoadBalancerPlan.grantedWords(view)
-    if !granted.isEmpty { return granted.contains(text) }
+    if let grant = ServiceGrant(of: service.object), !grant.words.isEmpty {
+      // Behind a virtual IP the status lists no nodes. With a local policy it lists those that have an endpoint.
+      let hasEndpoint = service.object["spec"]["externalTrafficPolicy"] != "Local" || grant.words.contains(address)
+      return hasEndpoint && grant.opens(text, on: node, at: address)
+    }
     return service.object["status"]["loadBalancer"]["ingress"].elements.contains {
       $0["ip"].string == address && $0["ipMode"] != "Proxy"
     }

@@ -36,7 +36,7 @@ struct LoadBalancerController: Sendable {
     services.addHandler { if $0.versions.contains(where: LoadBalancerPlan.concerns) { queue.add(0) } }
     context.informer(.nodes).addHandler { change in
       if case .updated(let old, let new) = change,
-        LoadBalancerPlan.addresses(of: NodeView(old)) == LoadBalancerPlan.addresses(of: NodeView(new)),
+        NodeView(old).clientAddresses == NodeView(new).clientAddresses, NodeView(old).labels == NodeView(new).labels,
         old["metadata"]["annotations"] == new["metadata"]["annotations"], old["spec"] == new["spec"],
         VirtualIP.of(NodeView(old)) == VirtualIP.of(NodeView(new)),
         old["status"]["addresses"] == new["status"]["addresses"],

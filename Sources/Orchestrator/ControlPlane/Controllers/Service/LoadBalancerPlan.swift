@@ -1,5 +1,6 @@
 import IngressRules
 import KubeAPI
+import NodeNetwork
 import Primitives
 
 /// How Services of type LoadBalancer get the nodes' addresses.
@@ -23,19 +24,13 @@ public struct LoadBalancerSettings: Sendable {
 ///
 /// All such Services share the nodes' addresses, so a port has one owner. A Service keeps a port that it holds, and a
 /// free port goes to the oldest Service that asks for it. A new Service gets all of its ports or none. A Service that
-/// is already served stays served if a newly added port is refused. A pod's host port wins over the Service on that
-/// pod's node; the status says so, and leaves out a node where no port is left. `ReservedPorts` has the ports of the
-/// nodes and the Ingress, and `ExternalIPPlan` decides about `externalIPs`, which compete for the same ports.
+/// is already served stays served if a newly added port is refused. A port that a pod declares on its node, as a host
+/// port or with `hostNetwork`, wins over the Service there; the status says so, and leaves out a node where no port is
+/// left. `ReservedPorts` has the ports of the nodes and the Ingress, and `ExternalIPPlan` decides about `externalIPs`,
+/// which compete for the same ports. A Service whose restriction of its clients can't be enforced gets no port.
 ///
-/// The only record is a condition, written together with the addresses:
-///
-/// ```
-/// type: NodeLoadBalancer, status: "True"
-/// message: Serves 80/TCP, 443/TCP at 192.0.2.1, 192.0.2.2; port 22/TCP is reserved for the nodes themselves
-/// ```
-///
-/// Proxies serve the ports before the semicolon (`RuleSet`). Addresses in the status that the message doesn't name are
-/// another controller's, and that Service is left to it.
+/// The only record is a condition, written together with the addresses: a `ServiceGrant`, which the proxies follow.
+/// Addresses in the status that the condition doesn't name are another controller's, and that Service is left to it.
 struct LoadBalancerPlan {
   /// A Service status to write, and the events to record for it.
   struct Change: Equatable {
@@ -50,9 +45,8 @@ struct LoadBalancerPlan {
     var externalRefusal: String?
   }
 
-  static let conditionType = "NodeLoadBalancer"
+  static let conditionType: String = ServiceGrant.balancerCondition
   static let proxyLabel: String = "service.kubernetes.io/service-proxy-name"
-  private static let excludedLabel = "node.kubernetes.io/exclude-from-external-load-balancers"
 
   private(set) var changes: [Change] = []
   /// By `namespace/name`, why one of a Service's node ports doesn't get its traffic.
@@ -93,6 +87,7 @@ struct LoadBalancerPlan {
       changes = external.changes + changes.filter { !written.contains(AnyObjectView($0.service).key) }
     }
     let nodes = nodes.map { NodeView($0) }
+    let choice = BalancerNodes(nodes)
 
     var own: [AnyObjectView] = []
     var owners: [String: String] = [:]
@@ -114,6 +109,10 @@ struct LoadBalancerPlan {
       }
     }
     for service in own {
+      if let obstacle = Self.obstacle(to: service) {
+        write(service, granted: [], addresses: [], refusals: [obstacle], reason: "Restricted", now: now)
+        continue
+      }
       let held = Self.grantedWords(service)
       var granted: [String] = []
       var refusals: [String] = []
@@ -128,11 +127,17 @@ struct LoadBalancerPlan {
       }
       if !refusals.isEmpty, held.isEmpty { granted = [] }
       for port in granted { owners[port] = service.key }
-      let serving = granted.isEmpty ? [:] : Self.addresses(for: service, nodes, slices)
+      let allowed = nodes.filter { choice.allows($0, for: service) }
+      if allowed.isEmpty, !nodes.isEmpty { refusals.append("the nodes' labels exclude all nodes from this Service") }
+      let serving = granted.isEmpty ? [:] : Self.addresses(for: service, allowed, slices)
       var takers: [String: Value] = [:]
       var portsLost: [String: Int] = [:]
+      var rivals: [String: [PodView]] = [:]
       for port in granted {
-        let taking = Self.pods(pods(port), taking: port, from: service, at: serving)
+        rivals[port] = BalancerNodes.rivals(of: service, among: pods(port).map(PodView.init))
+        let taking = rivals[port, default: []].filter { pod in
+          serving[pod.nodeName]?.contains { pod.declares(port, at: $0) } == true
+        }
         guard let first = taking.first else { continue }
         let lost = Set(taking.map(\.nodeName))
         for node in lost { portsLost[node, default: 0] += 1 }
@@ -145,8 +150,43 @@ struct LoadBalancerPlan {
         addresses = VirtualIP.replacing(
           addresses, of: nodes.filter { serving[$0.name] != nil && portsLost[$0.name] == nil })
       }
-      write(service, granted: granted, addresses: addresses, refusals: refusals, takers: takers, now: now)
+      let listed = Set(addresses)
+      let exceptions =
+        Self.exceptions(for: rivals, listed: serving.mapValues { $0.filter(listed.contains) })
+        + nodes.filter { !choice.allows($0, for: service) }
+        .map { ServiceGrant.exception(of: ServiceGrant.everyPort, at: $0.name) }.sorted()
+      write(
+        service, granted: granted, addresses: addresses, exceptions: exceptions, refusals: refusals, takers: takers,
+        now: now)
     }
+  }
+
+  /// Why the Service must stay pending, whichever ports are free.
+  private static func obstacle(to service: AnyObjectView) -> String? {
+    let key: String = BalancerClients.keepPendingAnnotation
+    guard service.annotations.has(key) else { return BalancerClients(service.object)?.obstacle }
+    return "the annotation \(key) is set: remove it to open this Service at the nodes' addresses"
+  }
+
+  /// The places that proxies must leave to pods. They include the nodes that the status omits for now, because a proxy
+  /// opens a port as soon as its node gets an endpoint.
+  ///
+  /// - Parameters:
+  ///   - rivals: by port, the pods that may declare it.
+  ///   - listed: by node, its addresses in the Service's status. The other nodes' proxies route those too.
+  private static func exceptions(for rivals: [String: [PodView]], listed: [String: [String]]) -> [String] {
+    var words: Set<String> = []
+    for (port, pods) in rivals {
+      for pod in pods {
+        for (_, hostIP) in pod.declaredPorts.filter({ $0.port == port }) {
+          words.insert(ServiceGrant.exception(of: port, at: pod.nodeName, address: IPAddress(hostIP)?.description))
+        }
+        for address in listed[pod.nodeName] ?? [] where pod.declares(port, at: address) {
+          words.insert(ServiceGrant.exception(of: port, at: address))
+        }
+      }
+    }
+    return words.sorted()
   }
 
   // MARK: Reading
@@ -171,26 +211,14 @@ struct LoadBalancerPlan {
   /// The words of the condition's message before the semicolon, which include the ports and addresses that this
   /// controller has assigned. Empty if it has assigned nothing.
   static func grantedWords(_ service: AnyObjectView, _ type: String = conditionType) -> Set<String> {
-    guard let condition = service.condition(type), condition["status"] == "True" else { return [] }
-    let message = condition["message"].string ?? ""
-    return Set(message.prefix { $0 != ";" }.split { $0 == " " || $0 == "," }.map(String.init))
-  }
-
-  private static func hasForeignAddresses(_ service: AnyObjectView) -> Bool {
-    let given = grantedWords(service)
-    return service.object["status"]["loadBalancer"]["ingress"].elements.contains {
-      !given.contains($0["ip"].string ?? "")
-    }
+    ServiceGrant(of: service.object, type: type)?.words ?? []
   }
 
   private static func isOwn(_ service: AnyObjectView) -> Bool {
     let spec = service.object["spec"]
-    return spec["type"] == "LoadBalancer" && spec["loadBalancerClass"].isEmpty && !hasForeignAddresses(service)
-      && !service.labels.has(proxyLabel)
+    return spec["type"] == "LoadBalancer" && spec["loadBalancerClass"].isEmpty
+      && !ServiceGrant.hasForeignAddresses(service.object) && !service.labels.has(proxyLabel)
   }
-
-  /// The node's client addresses; empty if the node is excluded from load balancers.
-  static func addresses(of node: NodeView) -> [String] { node.labels.has(excludedLabel) ? [] : node.clientAddresses }
 
   /// The node addresses in the Service's IP families, by node name.
   private static func addresses(
@@ -198,7 +226,7 @@ struct LoadBalancerPlan {
   ) -> [String: [String]] {
     var nodes = nodes
     if service.object["spec"]["externalTrafficPolicy"] == "Local" {
-      // Keep only the nodes with a ready endpoint. The other nodes drop external traffic.
+      // Keep only the nodes with a ready endpoint. The other nodes' proxies leave the port alone.
       let ready = slices(service.key).filter { !$0["ports"].isEmpty }.flatMap { $0["endpoints"].elements }
         .filter { $0["conditions"]["ready"] != false }
       let hosts = Set(ready.compactMap { $0["nodeName"].string })
@@ -207,32 +235,22 @@ struct LoadBalancerPlan {
     let families = ServiceEndpoints.families(ServiceView(service.object))
     var serving: [String: [String]] = [:]
     for node in nodes {
-      let usable = addresses(of: node).filter { families.contains(IPAddress.isV6($0) ? "IPv6" : "IPv4") }
+      let usable = node.clientAddresses.filter { families.contains(IPAddress.isV6($0) ? "IPv6" : "IPv4") }
       if !usable.isEmpty { serving[node.name] = usable }
     }
     return serving
   }
 
-  /// The Service's own pods don't count: ingress controllers often have a host port besides their Service.
-  private static func pods(
-    _ pods: [Value], taking port: String, from service: AnyObjectView, at addresses: [String: [String]]
-  ) -> [PodView] {
-    let labels = service.object["spec"]["selector"]
-    let selector = labels.isEmpty ? LabelSelector.nothing : LabelSelector(labels: labels)
-    return pods.map(PodView.init).filter { pod in
-      addresses[pod.nodeName]?.contains { pod.takes(port, at: $0) } == true
-        && !(pod.namespace == service.namespace && selector.matches(pod.labels))
-    }
-  }
-
   // MARK: Writing
 
   static func condition(
-    _ type: String, serving ports: [String], at addresses: [String], refusal: String, after old: Value, now: Timestamp
+    _ type: String, serving ports: [String], at addresses: [String], except exceptions: [String] = [], refusal: String,
+    after old: Value, now: Timestamp
   ) -> Value {
     var message = refusal
     if !ports.isEmpty {
-      let places = addresses.isEmpty ? "no node yet" : addresses.joined(separator: ", ")
+      var places = addresses.isEmpty ? "no node yet" : addresses.joined(separator: ", ")
+      if !exceptions.isEmpty { places += " except " + exceptions.joined(separator: ", ") }
       message = "Serves \(ports.joined(separator: ", ")) at \(places)" + (refusal.isEmpty ? "" : "; \(refusal)")
     }
     let status: Value = ports.isEmpty ? "False" : "True"
@@ -245,20 +263,21 @@ struct LoadBalancerPlan {
   private mutating func withdraw(from service: AnyObjectView) {
     guard service.condition(Self.conditionType) != nil else { return }
     var object = service.object
-    if !Self.hasForeignAddresses(service) { object["status"]["loadBalancer"] = [:] }
+    if !ServiceGrant.hasForeignAddresses(object) { object["status"]["loadBalancer"] = [:] }
     let others = service.conditions.filter { $0["type"].string != Self.conditionType }
     object["status"]["conditions"] = others.isEmpty ? .null : .array(others)
     changes.append(Change(service: object))
   }
 
   private mutating func write(
-    _ service: AnyObjectView, granted: [String], addresses: [String], refusals: [String], takers: [String: Value],
-    now: Timestamp
+    _ service: AnyObjectView, granted: [String], addresses: [String], exceptions: [String] = [], refusals: [String],
+    reason: String? = nil, takers: [String: Value] = [:], now: Timestamp
   ) {
     let refusal = refusals.joined(separator: ", ")
     let old = service.condition(Self.conditionType) ?? .null
-    let condition = Self.condition(
-      Self.conditionType, serving: granted, at: addresses, refusal: refusal, after: old, now: now)
+    var condition = Self.condition(
+      Self.conditionType, serving: granted, at: addresses, except: exceptions, refusal: refusal, after: old, now: now)
+    if let reason { condition["reason"] = Value(reason) }
     let listed = service.object["status"]["loadBalancer"]["ingress"].elements.compactMap { $0["ip"].string }
     if old["message"] == condition["message"], listed == addresses { return }
     var object = service.object

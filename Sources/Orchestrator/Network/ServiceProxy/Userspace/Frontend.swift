@@ -51,7 +51,9 @@ struct Frontend: Equatable, Sendable {
           port.guardedAddresses.contains(address) ? port.clientNetworks : nil)
       }
       for address in port.clusterAddresses { add(address, port.port, port.targets) }
-      if let number = port.nodePort { add(port.family.anyAddress, number, port.externalTargets) }
+      if let number = port.nodePort {
+        add(port.family.anyAddress, number, port.externalTargets, port.guardsNodePort ? port.clientNetworks : nil)
+      }
     }
     return frontends
   }
