@@ -43,7 +43,7 @@ public final class MachineSupervisor {
       if cause == .stoodDown, isFirstRun, !hasStarted, options.join?.certificateKey != nil { request = options.join }
       isFirstRun = false
       // The log names the removal too, so a full disk costs only a line of `martlet status`.
-      if cause == .removed { try? MachineState.update(in: options.directory) { $0.store?.wasRemoved = true } }
+      if cause == .removed { try? MachineState.update(in: options.directory) { $0.wasRemoved = true } }
       let action = plan.stopped(cause)
       if action == .startAgain { continue }
       if action == .tearDown {
@@ -64,6 +64,7 @@ public final class MachineSupervisor {
       try await waitForClock()
       try await rejoinIfAsked(beside: request)
       if let request { try await join(request) }
+      try await OnlyServerCheck.run(options, joining: request)
       let cluster: LocalCluster = try await LocalCluster(nextShape(), signals: signals)
       if let cause = try await cluster.run(onReady: { hasStarted = true }) { return (cause, nil) }
     } catch is CancellationError {
@@ -128,28 +129,6 @@ public final class MachineSupervisor {
     }
   }
 
-  /// These don't stop the start: an operator may have removed the key, or chosen the token.
-  private func warnOfLostKeys() {
-    let pki: String = options.directory + "/pki"
-    // A kubeconfig that the user had in the directory is no sign of an earlier start.
-    let isUsers: Bool = (try? OwnFiles(in: options.directory))?.has("kubeconfig") == false
-    let hasStarted: Bool = Disk.exists(options.directory + "/kubeconfig") && (!isUsers || Disk.exists(pki + "/ca.crt"))
-    if hasStarted, !Disk.exists(pki + "/sa.key"),
-      !options.overrides("--service-account-signing-key-file", of: "apiserver")
-    {
-      say(
-        "pki/sa.key is missing, and a new key invalidates the pods' tokens. To keep them valid, copy the key from "
-          + "another control-plane machine or a snapshot, and start again")
-    }
-    if let token = try? Disk.read(pki + "/admin.token", limit: 4096), (1..<32).contains(token.count),
-      token.last != UInt8(ascii: "\n")
-    {
-      say(
-        "pki/admin.token looks truncated: it is short, and has no line end. If clients with that token are refused, "
-          + "copy the file from another control-plane machine or a snapshot, and start again")
-    }
-  }
-
   /// The flag changes the cluster's setting once. Otherwise a restart would bring back an address that was given up.
   private func settleVirtualIPFlag(_ state: inout MachineState) {
     if virtualIPFlag != state.publishedVirtualIP { state.publishedVirtualIP = nil }
@@ -168,8 +147,8 @@ public final class MachineSupervisor {
     if let refusal = history.refusal(in: options.directory) { throw StoodDown(refusal: refusal) }
     try SupervisorPlan.checkStart(state)
     try CopyMark.check(in: options.directory)
-    state.store?.wasRemoved = nil
-    if state.workerOf == nil { warnOfLostKeys() }
+    state.wasRemoved = false
+    if state.workerOf == nil { try LostKeys.check(options, state: state, history: history) }
     let lastVirtualIP: IPAddress? = state.network?.virtualIP
     settleVirtualIPFlag(&state)
     if history.claim.isRehearsal, state.workerOf == nil { options.rehearse() }

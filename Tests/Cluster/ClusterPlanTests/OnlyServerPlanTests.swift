@@ -1,0 +1,54 @@
+import ClusterPlan
+import Testing
+
+@Suite struct OnlyServerPlanTests {
+  private let original: String = "https://10.0.0.1:6443"
+  private let other: String = "https://10.0.0.2:6443"
+
+  private func plan(
+    hasMoved: Bool, join: String? = nil, _ change: (inout MachineState, inout HistoryRecord) -> Void = { _, _ in }
+  ) -> OnlyServerPlan {
+    var (state, record) = (MachineState(), HistoryRecord())
+    state.apiServerURL = original
+    record.claim.storeCluster = "own"
+    change(&state, &record)
+    return OnlyServerPlan(state, record, hasMoved: hasMoved, join: join)
+  }
+
+  private func answer(_ url: String, _ kind: HistoryClaim.Kind = .original, store: String = "own") -> [ServerAnswer] {
+    var claim = HistoryClaim(kind)
+    claim.storeCluster = store
+    claim.since = kind == .original ? 0 : 1
+    return [ServerAnswer(url: url, claim: claim, hasQuorum: true)]
+  }
+
+  @Test func `a copy finds its original, with or without a join command`() {
+    #expect(plan(hasMoved: true).servers == [original])
+    #expect(plan(hasMoved: true).decide(answer(original)) == .isCopy(of: original))
+    #expect(plan(hasMoved: false, join: other).decide(answer(other)) == .isCopy(of: other))
+  }
+
+  @Test func `a join command never ends in a second cluster`() {
+    #expect(plan(hasMoved: true, join: original).decide([]) == .cannotJoin)
+    #expect(plan(hasMoved: true, join: other).decide(answer(other, .rehearsal, store: "new")) == .cannotJoin)
+    #expect(plan(hasMoved: false, join: other) { state, _ in state.apiServerURL = nil }.decide([]) == .cannotJoin)
+    #expect(plan(hasMoved: false, join: original).decide(answer(original)) == .cannotJoin)
+  }
+
+  @Test func `the only server starts after a move, and with a leftover join command`() {
+    #expect(plan(hasMoved: false).servers.isEmpty)
+    #expect(plan(hasMoved: true).decide([]) == .start)
+    #expect(plan(hasMoved: true).decide(answer(original, .rehearsal, store: "new")) == .start)
+    #expect(plan(hasMoved: false, join: other).decide([]) == .start)
+    let survivor = plan(hasMoved: true, join: other) { state, _ in
+      state.store = .init(members: ["a"], initialCluster: "b=https://10.0.0.2:2380")
+    }
+    #expect(survivor.decide([]) == .start)
+  }
+
+  @Test func `restores and machines with peers are left to their own checks`() {
+    #expect(plan(hasMoved: true, join: other).decide(answer(other, .replacement, store: "new")) == .start)
+    #expect(plan(hasMoved: true, join: other) { _, record in record.isFresh = true }.servers.isEmpty)
+    #expect(plan(hasMoved: true) { state, _ in state.store = .init(members: ["a"], peers: [other]) }.servers.isEmpty)
+  }
+}
