@@ -56,12 +56,8 @@ public struct ClusterBackup: Sendable {
   }
 
   public init(_ replayed: ReplayedArchive) {
-    var texts: [String: String] = [:]
-    for (name, bytes) in replayed.attachments where name.hasPrefix("pki/") {
-      texts[String(name.dropFirst("pki/".count))] = String(decoding: bytes, as: UTF8.self)
-    }
     (origin, store, time, warnings) = ("the archive", replayed.path, replayed.time, replayed.warnings)
-    keys = try? ClusterKeys(files: texts)
+    keys = ClusterKeys(attachments: replayed.attachments)
     let machine: Value? = replayed.attachments[MachineState.fileName].flatMap { try? Value(json: $0) }
     network = keys == nil ? nil : machine?.find("network")
     self.machine = machine.flatMap { try? JSONDecoder().decode(MachineState.self, from: Data($0.json)) }
@@ -92,5 +88,16 @@ public struct ClusterBackup: Sendable {
       "\(origin) has only the store\(damage), and \(directory.map { $0 + "/pki" } ?? "a fresh machine") lacks the cluster's "
         + "keys: give kubeadm's folder with --pki, copy that directory from a control-plane machine, or use a file from 'martlet snapshot save'"
     )
+  }
+}
+
+extension ClusterKeys {
+  /// Nil unless the files that an archive holds beside its changes include the cluster's keys.
+  public init?(attachments: [String: [UInt8]]) {
+    var texts: [String: String] = [:]
+    for (name, bytes) in attachments where name.hasPrefix("pki/") {
+      texts[String(name.dropFirst("pki/".count))] = String(decoding: bytes, as: UTF8.self)
+    }
+    try? self.init(files: texts)
   }
 }

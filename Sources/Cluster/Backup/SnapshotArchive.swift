@@ -35,7 +35,7 @@ public struct SnapshotArchive {
   private static let tar = SystemProgram("tar")
 
   /// An absolute path: in a relative one, `tar` would read the text before a colon as a host name.
-  let path: String
+  public let path: String
   public let manifest: Manifest
 
   /// Packs a folder that holds the store's snapshot as `storeName`, and syncs the archive.
@@ -87,6 +87,13 @@ public struct SnapshotArchive {
   /// - Returns: the keys.
   @discardableResult
   public func verify() throws -> ClusterKeys {
+    let keys: ClusterKeys = try keys()
+    try read(Self.storeName, mostBytes: manifest.storeBytes) { _ in }
+    return keys
+  }
+
+  /// Reads the keys alone, and checks them against the manifest.
+  public func keys() throws -> ClusterKeys {
     let names = (ClusterKeys.required + ClusterKeys.optional).filter { manifest.sha256["pki/" + $0] != nil }
     // Refuse unknown files: a skipped key would only be noticed when the cluster can't read its own data.
     let known = Set(names.map { "pki/" + $0 } + [Self.storeName])
@@ -99,7 +106,6 @@ public struct SnapshotArchive {
       try read("pki/" + name, mostBytes: Int64(Self.mostTextBytes)) { text += $0 }
       files[name] = String(decoding: text, as: UTF8.self)
     }
-    try read(Self.storeName, mostBytes: manifest.storeBytes) { _ in }
     do { return try ClusterKeys(files: files) } catch { throw damaged("\(error)").caused(by: error) }
   }
 

@@ -20,6 +20,9 @@ import Primitives
 /// drop    new        new
 /// ```
 ///
+/// The key that signs tokens runs one step ahead of the CAs, so that the pods that are restarted after `trust` have
+/// tokens that last: see `TokenKeyFile`.
+///
 /// Within a step the control-plane machines restart one at a time, so that the store keeps its quorum. Workers follow.
 ///
 /// # What is left out

@@ -87,11 +87,12 @@ struct CertificateCommand: ParsableCommand {
   struct RotateCA: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
       commandName: "rotate-ca",
-      abstract: "Do what 'rotate' does, and also replace the CAs. This revokes all earlier certificates.",
+      abstract:
+        "Do what 'rotate' does, and also replace the CAs and keys. This revokes all earlier certificates and tokens.",
       discussion: """
-        If a program in a pod reads ca.crt only at its start, it can't reach the API after the rotation until it \
-        restarts. To avoid that, run this command with --prepare, restart such pods, and then run the command without \
-        --prepare.
+        Running pods get a new ca.crt and new tokens. If a program reads these files only at its start, it can't reach \
+        the API after the rotation until it restarts. To avoid that, run this command with --prepare, restart such \
+        pods, and then run the command without --prepare.
         """)
     @OptionGroup var flags: RotationFlags
 
@@ -102,8 +103,8 @@ struct CertificateCommand: ParsableCommand {
       try await flags.rotate(to: prepare ? .trust : .drop)
       print(
         prepare
-          ? "Restart the pods that read ca.crt only once, then run 'martlet certificate rotate-ca'."
-          : "The CAs are replaced. Restart the pods that still hold only the old ca.crt, and save a new snapshot.")
+          ? "Restart the pods that read ca.crt or their token only once, then run 'martlet certificate rotate-ca'."
+          : "The CAs and keys are replaced. Restart the pods that read ca.crt or their token only at their start.")
     }
   }
 

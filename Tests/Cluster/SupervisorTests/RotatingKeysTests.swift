@@ -14,7 +14,10 @@ import X509
 @Suite("The keys of a certificate rotation")
 final class RotatingKeysTests {
   private let directory: String = NSTemporaryDirectory() + "martlet-" + UUID().uuidString
+  private let nextTokenKey: TokenKeyFile
   private var pki: SecretFiles { SecretFiles(directory: directory + "/pki") }
+
+  init() throws { nextTokenKey = try .generate(isRSA: false) }
 
   deinit { try? FileManager.default.removeItem(atPath: directory) }
 
@@ -34,7 +37,7 @@ final class RotatingKeysTests {
 
   private func next(_ step: RotationPlan.Step) throws -> RotatingKeys {
     let keys = try RotatingKeys(directory: directory)
-    return try keys.open(keys.seal(keys.taking(step, serial: keys.serial + 1, now: Date())))
+    return try keys.open(keys.seal(keys.taking(step, serial: keys.serial + 1, now: Date(), tokenKey: nextTokenKey)))
   }
 
   private func accepts(_ trusted: String, _ shown: String) -> Bool {
@@ -45,7 +48,7 @@ final class RotatingKeysTests {
   @Test("machines that are one step apart accept each other; in the end no old certificate is accepted")
   func steps() throws {
     let first = try start()
-    let (token, tokenKey) = (try pki.read("admin.token"), try pki.read("sa.key"))
+    let token = try pki.read("admin.token")
     var before = first
     for step in RotationPlan.Step.allCases {
       try next(step).stage(in: directory)
@@ -54,10 +57,13 @@ final class RotatingKeysTests {
         #expect(accepts(old.trusted, new.shown) && accepts(new.trusted, old.shown), "\(step)")
         #expect((old.shown != new.shown) == step.issuesCertificates, "\(step)")
       }
+      let tokenKeys: TokenKeyFile = try RotatingKeys(directory: directory).tokenKeys
+      #expect((tokenKeys.signer == nextTokenKey.signer) == (step != .renew), "\(step)")
+      #expect(tokenKeys.trustsOthers == (step != .drop), "\(step)")
       before = after
     }
     for (old, new) in zip(first, before) { #expect(!accepts(new.trusted, old.shown)) }
-    #expect(try pki.read("admin.token") != token && pki.read("sa.key") == tokenKey)
+    #expect(try pki.read("admin.token") != token)
     #expect(try pki.read("ca.next.key") == nil)
     let bundle = CABundle(before[0].trusted)
     #expect(bundle.hasOrHad(hash: try CertificateText.publicKeyHash(first[0].trusted), directory: directory))
@@ -105,6 +111,15 @@ final class RotatingKeysTests {
     #expect(try received(signedBy: keys.authority(), uid: "2") == nil)
     #expect(try received(signedBy: keys.authority(), prefix: "9") == nil)
     #expect(try received(signedBy: CertificateAuthority(commonName: "martlet-ca", now: Date(), validity: 60)) == nil)
+  }
+
+  @Test("the answers of release 0.4 show that it can't follow a change of the token key")
+  func earlierRelease() throws {
+    let report: Data = Data(#"{"address": "10.0.0.2", "call": "a", "serial": 7, "nodes": []}"#.utf8)
+    #expect(try JSONDecoder().decode(RotationRecords.Report.self, from: report).replacesTokenKey == nil)
+    let order: NodeOrder = NodeOrder(serial: 7, renews: true, bundle: "")
+    let node: Value = ["metadata": ["annotations": ["martlet.io/certificate-serial": "7"]]]
+    #expect(order.isDone(by: node) && !order.hasRenewedTokens(on: node))
   }
 
   @Test("an expired CA names its way out, which keeps its key")

@@ -41,7 +41,7 @@ DAMAGES = {
 # Files that are never damaged: other store members' files, snapshots, users' files, images' content, and a running program.
 SPARED = re.compile(r"^store/(?!m1/)|^snapshots/|registries.yaml|/upper/|/layers/|/blobs/|/pause$")
 # Files whose removal (True) or damage (False) invalidates credentials, and doesn't stop a start.
-WARNED = {("pki/sa.key", True), ("pki/admin.token", False)}
+WARNED = {("pki/admin.token", False)}
 
 
 class Refusal(Failure):

@@ -31,6 +31,8 @@ public final class CertificateRotation {
   private var stored: Order?
   /// The nodes' names by their addresses, for messages.
   private var names: [String: String] = [:]
+  /// The machines that took the last step with a release that can't follow a change of the token key.
+  private var outdated: [String] = []
 
   public init(directory: String) throws {
     self.directory = directory
@@ -45,7 +47,9 @@ public final class CertificateRotation {
 
   /// The subcommand that finishes a rotation that has stopped halfway; nil where none has.
   public func unfinished() async throws -> String? {
-    guard let order = try await records.order(isSerializable: true) else { return nil }
+    guard let order = try await records.order(isSerializable: true),
+      try order.serial >= RotatingKeys(directory: directory).serial
+    else { return nil }
     if RotationPlan.isReplacingCA(order.step, isFinished: order.isFinished) { return "rotate-ca" }
     return order.isFinished ? nil : "rotate"
   }
@@ -58,10 +62,14 @@ public final class CertificateRotation {
       stored = try await records.order()
       return []
     }
-    // If only the store was restored, the stored order may be older than the key files.
+    // After a restore, the stored order may be older than the key files.
     let last = stored.flatMap { $0.serial < own.serial ? nil : $0 }
     let (steps, resumes) = try RotationPlan.steps(to: goal, last: last?.step, isFinished: last?.isFinished ?? true)
+    // The private key stays in this process until `trust`, when the former administrator is locked out.
+    let tokenKey: TokenKeyFile? = goal == .renew || resumes ? nil : try await newTokenKey()
+    let keepsTokenKey: Bool = resumes && last?.step != .drop && !own.tokenKeys.trustsOthers
     for step in steps {
+      if step != .renew, !keepsTokenKey { try checkReleases() }
       printNow("Step '\(step)': \(Self.summary(of: step)).")
       if resumes, let last, step == last.step {
         try await carryOut(Order(step: step, serial: last.serial, sealedKeys: last.sealedKeys, admitted: last.admitted))
@@ -70,17 +78,55 @@ public final class CertificateRotation {
       let keys = try RotatingKeys(directory: directory)
       // The serial is based on the clock, so that workers see it as new even after a restore from a snapshot.
       let serial = max(Int64(Date().timeIntervalSince1970), keys.serial + 1, (stored?.serial ?? 0) + 1)
-      let next = try keys.taking(step, serial: serial, now: Date())
+      let next = try keys.taking(step, serial: serial, now: Date(), tokenKey: tokenKey)
       try await carryOut(Order(step: step, serial: serial, sealedKeys: keys.seal(next)))
+    }
+    guard goal == .drop else { return }
+    guard !keepsTokenKey else {
+      throw StartFailure(
+        "the CAs are replaced, but the key that signs tokens is not, because an earlier release began this rotation: "
+          + "run 'martlet certificate rotate-ca' once more")
+    }
+    try await replaceEncryptionKey()
+  }
+
+  private func newTokenKey() async throws -> TokenKeyFile {
+    // Every verifier of tokens knows RSA, so that is the choice if the API is broken.
+    try .generate(isRSA: (try? await RotationObjects(directory: directory).signsWithRSA()) ?? true)
+  }
+
+  private func checkReleases() throws {
+    guard !outdated.isEmpty else { return }
+    throw StartFailure(
+      "the administrator's credentials in \(directory)/kubeconfig are new, but the CAs and the key that signs tokens "
+        + "can't be replaced while machines run an earlier release: upgrade \(outdated.joined(separator: ", ")), and "
+        + "run the command again. No machine is locked out")
+  }
+
+  /// A snapshot also holds the keys of encrypted Secrets.
+  private func replaceEncryptionKey() async throws {
+    do {
+      var encryption: SecretsEncryption = try SecretsEncryption(dataDirectory: directory)
+      guard encryption.file.encryptsSecrets, let provider = encryption.file.providers.first else { return }
+      printNow("Replacing the key that encrypts Secrets.")
+      encryption.timeout = timeout
+      encryption.report = { printNow("  " + $0) }
+      try await encryption.catchUp()
+      try await encryption.introduceKey(cipher: String(provider.prefix { $0 != ":" }))
+      try await encryption.rewriteSecrets()
+    } catch {
+      throw StartFailure(
+        "the CAs and the key that signs tokens are replaced, and \(directory)/kubeconfig is new, but "
+          + "'martlet secrets-encrypt rotate-keys' remains to be run", cause: error)
     }
   }
 
   private static func summary(of step: RotationPlan.Step) -> String {
     switch step {
     case .renew: "new certificates, and new credentials for the administrator"
-    case .trust: "machines and pods trust the new CAs beside the old ones"
+    case .trust: "machines and pods trust the new CAs beside the old ones, and a new key signs tokens"
     case .sign: "the new CAs sign all certificates"
-    case .drop: "the old CAs are no longer trusted"
+    case .drop: "the old CAs and the old key of tokens are no longer trusted"
     }
   }
 
@@ -110,7 +156,16 @@ public final class CertificateRotation {
       if order.step == .drop { try await records.delete(folder: "/registry/websessions") }
       return order.step == .renew ? [] : try await objects.outdatedPodBundles(except: skipped)
     }
+    try await wait {
+      // `sign` catches the tokens that a server issued before its turn in `trust`.
+      if [.trust, .sign].contains(order.step) { try await objects.replaceStoredTokens() }
+      return []
+    }
     try await wait { try await objects.advanceWorkers(in: order.step, except: ownNodes + skipped) }
+    try await wait {
+      outdated += try await objects.nodesWithOldTokens(except: ownNodes + skipped).map { "the node \($0)" }
+      return []
+    }
     order.isFinished = true
     try await wait {
       try await save(order)
@@ -127,6 +182,7 @@ public final class CertificateRotation {
     guard try await records.order()?.call == order.call else { throw RotationRecords.Conflict() }
     let reports = try await records.reports(answering: order)
     ownNodes = reports.flatMap(\.nodes)
+    outdated = reports.filter { $0.replacesTokenKey != true }.map { name($0.address) }
     let members = try await membership?.list().members.filter { !$0.isOnLoopback }.map(\.host) ?? []
     let unknown = servers.filter { server in !reports.contains { $0.externalAddress == server } }
     let others = Set((members + unknown + reports.map(\.address)).map(Self.address)).subtracting([address])

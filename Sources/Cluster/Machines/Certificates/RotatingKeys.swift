@@ -18,14 +18,15 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
   ]
   /// The key of a CA that is trusted and doesn't sign yet.
   private static let nextKey: String = "ca.next.key"
-  private static let serialFile: String = "rotation.serial"
+  private static let serialFile: String = ClusterPKI.serialFile
   /// The file that holds these keys as JSON, from the moment a machine accepts them until all are installed.
   private static let stagedFile: String = "rotation.staged"
   /// The files that only a rotation creates.
   static let addedNames: [String] =
     authorities.map { $0.folder + nextKey } + [CABundle.formerFile, Administrator.generationFile, serialFile]
   private static let names: [String] =
-    authorities.flatMap { [$0.folder + "ca.crt", $0.folder + "ca.key"] } + ["admin.token"] + addedNames
+    authorities.flatMap { [$0.folder + "ca.crt", $0.folder + "ca.key"] } + ["admin.token", TokenKeyFile.name]
+    + addedNames
   /// The certificates that `ClusterPKI` issues, apart from the nodes'.
   private static let leaves: [String] = [
     "admin", "apiserver", "apiserver-kubelet-client", "controller-manager", "scheduler", "etcd/member",
@@ -41,6 +42,7 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
 
   /// Identifies the rotation step that produced these files. It grows with each step, and is zero before the first.
   var serial: Int64 { Int64((files[Self.serialFile] ?? "").filter { !$0.isWhitespace }) ?? 0 }
+  var tokenKeys: TokenKeyFile { TokenKeyFile(files[TokenKeyFile.name] ?? "") }
   var bundle: String { PEM.normalized(files["ca.crt"] ?? "") }
 
   func authority() throws -> CertificateAuthority {
@@ -49,8 +51,16 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
 
   // MARK: Steps
 
-  func taking(_ step: RotationPlan.Step, serial: Int64, now: Date) throws -> RotatingKeys {
+  /// - Parameter tokenKey: the successor of `sa.key`, which `renew` announces and `trust` puts to use; nil for none.
+  func taking(
+    _ step: RotationPlan.Step, serial: Int64, now: Date, tokenKey: TokenKeyFile? = nil
+  ) throws -> RotatingKeys {
     var next = self
+    var tokens: TokenKeyFile = tokenKeys
+    if step == .renew, let tokenKey { try tokens.trust(tokenKey) }
+    if step == .trust, let tokenKey { try tokens.sign(with: tokenKey, at: Int64(now.timeIntervalSince1970)) }
+    if step == .drop { tokens.dropOthers() }
+    if tokens != tokenKeys { next.files[TokenKeyFile.name] = tokens.text }
     next.files[Self.serialFile] = "\(serial)\n"
     if step == .renew {
       next.files["admin.token"] = Administrator.newToken() + "\n"

@@ -4,6 +4,7 @@ import KubeAPI
 import KubeClient
 import NodeAgent
 import PKI
+import RequestHandlers
 
 /// What a rotation does through the API, with the credentials that the machine has at one step.
 final class RotationObjects {
@@ -43,6 +44,48 @@ final class RotationObjects {
       try await client.delete(.secrets, namespace: token.namespace, name: token.name)
       printNow("  Deleted the join token \(token.name.trimmingPrefix(BootstrapToken.prefix)).")
     }
+  }
+
+  /// Whether the API server signs tokens with an RSA key, which verifiers outside the cluster may depend on.
+  func signsWithRSA() async throws -> Bool {
+    let request: Value = ["apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": [:]]
+    return try await WebToken(token(for: request, of: "default", in: "kube-system"))?.header["alg"] != "ES256"
+  }
+
+  /// Gives each ``TokenSecret`` a new token, unless the current key has signed its token since the rotation began.
+  func replaceStoredTokens() async throws {
+    let secrets: Value = try await client.list(.secrets, fieldSelector: "type=" + TokenSecret.type)
+    for secret in secrets["items"].elements.compactMap(TokenSecret.init) {
+      let view: AnyObjectView = AnyObjectView(secret.object)
+      guard let account = secret.account, !view.isBeingDeleted else { continue }
+      do {
+        let new: String = try await token(for: secret.request, of: account, in: view.namespace)
+        let isRecent: Bool = secret.issued >= keys.tokenKeys.lastReplacement ?? 0
+        if isRecent, WebToken(new)?.header["kid"].string == secret.keyID { continue }
+        guard secret.object["immutable"] != true else {
+          printNow("  The Secret \(view.key) is immutable, and its token ends with this rotation: create it again.")
+          continue
+        }
+        var renewed: Value = secret.object
+        renewed["data"]["token"] = Value(Base64.encode(new.utf8))
+        try await client.update(.secrets, renewed)
+        printNow("  Replaced the token in the Secret \(view.key): replace your copies of it.")
+      } catch let error as StatusError where error.code == 404 {}
+    }
+  }
+
+  private func token(for request: Value, of account: String, in namespace: String) async throws -> String {
+    let answer: Value = try await client.create(
+      .serviceAccounts, namespace: namespace, request, name: account, subresource: "token")
+    return answer["status"]["token"].string ?? ""
+  }
+
+  /// The nodes that have finished the step without giving their pods new tokens.
+  func nodesWithOldTokens(except skipped: [String]) async throws -> [String] {
+    let order: NodeOrder = NodeOrder(serial: keys.serial, renews: false, bundle: keys.bundle)
+    return try await client.list(.nodes)["items"].elements
+      .filter { order.isDone(by: $0) && !order.hasRenewedTokens(on: $0) }
+      .map { NodeView($0).name }.filter { !skipped.contains($0) }
   }
 
   /// - Returns: a line for each namespace whose pods get a different `ca.crt` from the machines' own, and one for

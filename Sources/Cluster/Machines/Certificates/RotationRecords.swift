@@ -35,6 +35,8 @@ final class RotationRecords: Sendable {
     /// The machine's own nodes, which get their certificates from the machine's files.
     var nodes: [String]
     var failure: String?
+    /// Nil from release 0.4, which would keep its `sa.key`.
+    var replacesTokenKey: Bool? = true
   }
 
   /// Somebody else has replaced the order.

@@ -78,7 +78,13 @@ class SharedAccess(Case):
         wait_until("the edit reaches all", lambda: all(denies(host, "bob") for host in (a, b, c)))
         self.assertFalse(denies(c, "ann"))
 
+        leaked, leaked_token = a.machine.disk / "leaked.tar", new
+        a.martlet("snapshot", "save", leaked, "--data-dir", a.data)
         a.martlet("certificate", "rotate-ca", "--data-dir", a.data)
+        for host in a, b, c:
+            self.assertEqual((accepts(host, old), accepts(host, new)), (False, False))
+        new = new_token(a)
+        self.assertEqual((part(new, 0)["alg"], accepts(c, new)), ("RS256", True))
         backup = a.machine.disk / "backup.tar"
         a.martlet("snapshot", "save", backup, "--data-dir", a.data)
         for host in a, b, c:
@@ -91,3 +97,10 @@ class SharedAccess(Case):
         fresh.stop(signal.SIGTERM)
         fresh.up("--no-node", "--unset-access=authorization")
         self.assertEqual((accepts(fresh, new), denies(fresh, "bob")), (True, False))
+
+        # An earlier backup brings its settings back, but not its keys.
+        fresh.stop(signal.SIGTERM)
+        self.assertIn("stay revoked", fresh.martlet("snapshot", "restore", leaked, "--data-dir", fresh.data).output)
+        fresh.up("--no-node")
+        self.assertEqual([accepts(fresh, token) for token in (old, leaked_token, new)], [False, False, True])
+        self.assertTrue(denies(fresh, "bob"))

@@ -1,5 +1,6 @@
 """Replacing certificates, CAs and the administrator's credentials."""
 
+import base64
 import http.client
 import json
 import shutil
@@ -12,8 +13,9 @@ from pathlib import Path
 from cluster import NODE_READY, Host
 from harness import Outcome, scratch, wait_until
 
+from .access import accepts
 from .case import NAMESPACE, Case, ask, run_back
-from .encryption import encrypt, password, put_secret
+from .encryption import encrypt, password, provider, put_secret
 
 CA_FILES = ("pki/ca.crt", "pki/etcd/ca.crt", "pki/front-proxy/ca.crt")
 # Stands for the HTTP status when the TLS handshake fails.
@@ -26,6 +28,20 @@ def certificate(host: Host, *words: str, check: bool = True) -> Outcome:
 
 def text(host: Host, name: str) -> str:
     return (host.data / name).read_text()
+
+
+def mounted(host: Host, name: str) -> str:
+    """Reads a file of the service account in the machine's only container."""
+    ((_, pid),) = host.containers()
+    return host.machine.run(["cat", f"/proc/{pid}/root/var/run/secrets/kubernetes.io/serviceaccount/{name}"]).output
+
+
+def stored_token(host: Host) -> str:
+    def read() -> str:
+        return host.kubectl("get", "secret", "robot", "-o", "jsonpath={.data.token}").output
+
+    wait_until("the Secret has a token", read)
+    return base64.b64decode(read()).decode()
 
 
 class Credentials:
@@ -91,6 +107,13 @@ class Rotation(Case):
         old, old_cas = Credentials(a), {text(a, name) for name in CA_FILES}
         containers = [host.containers() for host in hosts]
         self.assertEqual(old.at_api(b), [200] * 3)
+        metadata = {"name": "robot", "namespace": "default", "annotations": {"kubernetes.io/service-account.name": "default"}}
+        a.api.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "kubernetes.io/service-account-token"})
+
+        def tokens() -> list[str]:
+            return [mounted(a, "token"), mounted(w, "token"), stored_token(a)]
+
+        old_tokens, old_provider = tokens(), provider(a, "early")
 
         command = a.machine.start(["martlet", "certificate", "rotate-ca", "--data-dir", a.data], "certificate")
         command.wait_for_text("Step 'sign'", 900)
@@ -113,9 +136,9 @@ class Rotation(Case):
         self.assertEqual(Credentials(a).at_api(b), [200] * 3)
         self.assertEqual([host.containers() for host in hosts], containers)
         for host in (a, w):
-            ((_, pid),) = host.containers()
-            mounted = f"/proc/{pid}/root/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
-            self.assertEqual(host.machine.run(["cat", mounted]).output, text(a, "pki/ca.crt"))
+            self.assertEqual(mounted(host, "ca.crt"), text(a, "pki/ca.crt"))
+        self.assertEqual([accepts(b, token) for token in old_tokens + tokens()], [False] * 3 + [True] * 3)
+        self.assertNotEqual(provider(a, "early"), old_provider)
         # The worker's proxy still gets new Services.
         run_back(a.api, "later", "w", 30083)
         ask(w.address, 30083)

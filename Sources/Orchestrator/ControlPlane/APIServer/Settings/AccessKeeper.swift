@@ -100,7 +100,10 @@ final class AccessKeeper: Sendable {
     guard settings.authorizesNodes ?? authorizesNodes == authorizesNodes else {
       throw ConfigurationError("adding or removing the Node authorizer needs a restart")
     }
-    settings.tokens.sharedKey = try state.record.rsaKey.flatMap { try TokenKey.all(in: $0, name: "the RSA key").first }
+    func key(in pem: String?) throws -> TokenKey? { try pem.map { try TokenKey.all(in: $0, name: "the RSA key")[0] } }
+    let rsaKeys: (current: String?, former: String?)? = setting?.trustedRSAKeys(of: state.record)
+    settings.tokens.sharedKey = try key(in: rsaKeys?.current)
+    settings.tokens.formerSharedKey = try key(in: rsaKeys?.former)
     // Running pods have tokens from before the cluster got an issuer.
     if state.local["service-account-issuer"] == nil, !settings.tokens.issuers.contains(ServiceAccountTokens.usualIssuer)
     {
@@ -144,7 +147,7 @@ final class AccessKeeper: Sendable {
     let discards: Bool = AccessRecord.unset(by: flags).contains("all")
     return try await setting.update(in: StoreSettings(store), absent: AccessRecord(), discardsDamage: discards) { old in
       var next = state.withLock { $0 }
-      next.record = old ?? AccessRecord()
+      next.record = setting.renewing(old ?? AccessRecord())
       try next.record.take(flags)
       // Flag groups that are each valid may contradict each other, so validate the merged record.
       if next.record != old { _ = try settings(of: next) }

@@ -35,7 +35,8 @@ struct ServerCredentials: Sendable {
   init(_ configuration: KubeAPIServer.Configuration, hosts: [String]) throws {
     files = Self.namedFiles(configuration)
     let pki = try configuration.dataDirectory.map {
-      try ClusterPKI(directory: $0, validity: configuration.certificateValidity)
+      try ClusterPKI.checkNoKeyIsLost(in: $0, signsTokens: configuration.tokenKeyFile == nil)
+      return try ClusterPKI(directory: $0, validity: configuration.certificateValidity)
     }
     let clientAuthorities = try configuration.clientAuthorityFile.map(Self.pem)
     let made = try pki?.ensureServer(hosts: hosts)
@@ -94,12 +95,13 @@ struct ServerCredentials: Sendable {
 
   /// The keys of service accounts' tokens.
   func accountTokens(_ configuration: KubeAPIServer.Configuration) throws -> ServiceAccountTokens {
-    guard let pem = try configuration.tokenKeyFile.map(Self.pem) ?? pki?.ensureTokenKey() else {
+    let own: TokenKeyFile? = try configuration.tokenKeyFile == nil ? pki.map { try .init($0.ensureTokenKey()) } : nil
+    guard let pem = try configuration.tokenKeyFile.map(Self.pem) ?? own?.signer else {
       throw PKIError("without a data directory the service account signing key must be given")
     }
+    let named: [TokenKey] = try configuration.tokenCheckFiles.flatMap { try TokenKey.all(in: Self.pem($0), name: $0) }
     return try ServiceAccountTokens(
-      pem: pem, others: try configuration.tokenCheckFiles.flatMap { try TokenKey.all(in: Self.pem($0), name: $0) },
-      extendsExpiration: configuration.extendsTokenExpiration)
+      pem: pem, others: (own?.trustedKeys() ?? []) + named, extendsExpiration: configuration.extendsTokenExpiration)
   }
 
   /// The users of the tokens that never change.

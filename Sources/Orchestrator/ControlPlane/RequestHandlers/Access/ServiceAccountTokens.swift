@@ -19,10 +19,10 @@ package final class ServiceAccountTokens: Sendable {
     static let bytes = 16_384
     /// How long the token of a pod's usual volume is good, where tokens are extended.
     static let extendedSeconds: Int64 = 365 * 86_400
-    /// The lifetime that `TokenSecretController` requests for the tokens that it stores in Secrets.
-    static let storedSeconds: Int64 = 1 << 32
   }
 
+  /// The lifetime that `TokenSecretController` requests for the tokens that it stores in Secrets.
+  package static let storedSeconds: Int64 = 1 << 32
   package static let usualIssuer = "https://kubernetes.default.svc.cluster.local"
   /// Who the tokens are from that kube-controller-manager signs itself and writes into Secrets.
   private static let legacyIssuer = "kubernetes/serviceaccount"
@@ -48,7 +48,8 @@ package final class ServiceAccountTokens: Sendable {
     /// Whether Martlet's controller made this token for `object`, to which the token is bound. The controller has no
     /// signing key for legacy tokens, so its tokens differ from other bound ones only by their lifetime.
     func isStored(in object: Value) -> Bool {
-      expires &- issued == Limits.storedSeconds && object["type"] == "kubernetes.io/service-account-token"
+      expires &- issued == ServiceAccountTokens.storedSeconds
+        && object["type"] == "kubernetes.io/service-account-token"
     }
 
     static func == (left: Claims, right: Claims) -> Bool { left.identifier == right.identifier }
@@ -64,6 +65,8 @@ package final class ServiceAccountTokens: Sendable {
     package var keysURL: String?
     /// The cluster's RSA key, whose signatures count whether or not it signs new tokens.
     package var sharedKey: TokenKey?
+    /// The RSA key that a rotation is replacing, whose signatures still count.
+    package var formerSharedKey: TokenKey?
     package var signsWithSharedKey: Bool = false
 
     package init(issuers: [String] = []) { self.issuers = issuers }
@@ -95,8 +98,7 @@ package final class ServiceAccountTokens: Sendable {
       throw PKIError("the service account signing key is not a private key")
     }
     ownKey = key
-    var seen: Set<String> = []
-    givenKeys = ([key] + others).filter { seen.insert($0.identifier).inserted }
+    givenKeys = [key] + others
     use(Options(issuers: issuers))
   }
 
@@ -109,7 +111,12 @@ package final class ServiceAccountTokens: Sendable {
 
   var issuers: [String] { state.withLock { $0.options.issuers } }
   package var audiences: [String] { state.withLock { $0.options.audiences } }
-  private var keys: [TokenKey] { state.withLock { $0.options.sharedKey }.map { givenKeys + [$0] } ?? givenKeys }
+
+  private var keys: [TokenKey] {
+    let shared: [TokenKey?] = state.withLock { [$0.options.sharedKey, $0.options.formerSharedKey] }
+    var seen: Set<String> = []
+    return (givenKeys + shared.compactMap(\.self)).filter { seen.insert($0.identifier).inserted }
+  }
 
   static func newKey() -> String { P256.Signing.PrivateKey().pemRepresentation }
 

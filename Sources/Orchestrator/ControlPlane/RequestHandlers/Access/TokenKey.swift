@@ -62,6 +62,13 @@ package struct TokenKey: Sendable {
     if case .rsa = material { "RS256" } else { "ES256" }
   }
 
+  var publicPEM: String {
+    switch material {
+    case .rsa(let key, _): key.pemRepresentation
+    case .p256(let key, _): key.pemRepresentation
+    }
+  }
+
   var canSign: Bool {
     switch material {
     case .rsa(_, let key): key != nil

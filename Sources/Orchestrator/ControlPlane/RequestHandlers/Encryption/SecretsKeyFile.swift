@@ -31,6 +31,35 @@ public struct SecretsKeyFile: Sendable {
 
   public static func hash(of file: [UInt8]) -> String { EncryptionConfiguration.hash(of: file) }
 
+  /// A configuration that writes as `later` does, and also reads all that was written under `earlier`.
+  ///
+  /// - Parameter earlier: nil where nothing was encrypted.
+  /// - Returns: nil if `later` has no further key, or the two can't be combined.
+  public static func merging(_ later: String, over earlier: String?) -> String? {
+    func parse(_ text: String) -> (configuration: EncryptionConfiguration, document: Value)? {
+      try? (EncryptionConfiguration(file: Array(text.utf8)), YAML.documents(in: Array(text.utf8))[0].value)
+    }
+    guard let new = parse(later), let old = earlier.map(parse) ?? (EncryptionConfiguration(), [:]),
+      !old.configuration.readsAll(of: new.configuration)
+    else { return nil }
+    let oldRules: [Value] = old.document["resources"].elements
+    var rules: [Value] = new.document["resources"].elements
+    for index in rules.indices {
+      let counterpart: Value? = oldRules.first { $0["resources"] == rules[index]["resources"] }
+      // Without a rule for the same resources, any of the keys may have written them, or none.
+      let needed: [Value] =
+        counterpart?["providers"].elements ?? oldRules.flatMap { $0["providers"].elements } + [["identity": [:]]]
+      for provider in needed where !rules[index]["providers"].elements.contains(provider) {
+        rules[index]["providers"].append(provider)
+      }
+    }
+    let unmatched: [Value] = oldRules.filter { rule in !rules.contains { $0["resources"] == rule["resources"] } }
+    var document: Value = new.document
+    document["resources"] = .array(rules + unmatched)
+    let text: String = document == new.document ? later : YAML.text(of: document)
+    return parse(text)?.configuration.readsAll(of: old.configuration) == true ? text : nil
+  }
+
   /// Reads the file; it need not be there.
   public init(dataDirectory: String) throws {
     folder = KeyFolder(dataDirectory: dataDirectory)

@@ -68,7 +68,7 @@ package struct WebToken: Sendable {
     static let bytes: Int = 64 << 10
   }
 
-  let header: Value
+  package let header: Value
   package let claims: Value
   let signature: Data
   let signed: Data

@@ -133,7 +133,7 @@ public struct ClusterPKI: Sendable {
     try? FileManager.default.removeItem(atPath: "\(files.directory)/\(newCertificate)")
   }
 
-  private static let remedy: String = "copy it from another control-plane machine, or from a snapshot with 'tar -xf'"
+  static let remedy: String = "copy it from another control-plane machine, or from a snapshot with 'tar -xf'"
 
   /// The API server's own certificate; made anew where it lacks one of `hosts`.
   ///
@@ -239,10 +239,10 @@ public struct ClusterPKI: Sendable {
         hosts: [name] + addresses.filter { $0 != name }, isServer: true, isClient: true))
   }
 
-  /// The key by which service account tokens are signed, in PEM. Servers of one cluster share it.
+  /// The text of the ``TokenKeyFile``. Servers of one cluster share it.
   public func ensureTokenKey() throws -> String {
     let files = SecretFiles(directory: folder)
-    if let text = try files.readOriginal("sa.key").map(PEM.normalized) {
+    if let text = try files.readOriginal("sa.key") {
       guard text.contains("-----END") else { throw PKIError("\(folder)/sa.key is damaged: \(Self.remedy)") }
       return text
     }

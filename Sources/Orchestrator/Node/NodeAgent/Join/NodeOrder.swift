@@ -10,6 +10,8 @@ public struct NodeOrder: Sendable, Equatable {
   private static let annotation: String = "martlet.io/certificate-order"
   /// The serial of the last order that the node has carried out.
   private static let doneAnnotation: String = "martlet.io/certificate-serial"
+  /// The serial of the last order for which the node has renewed its pods' tokens. Release 0.4 renews none.
+  private static let tokensAnnotation: String = "martlet.io/token-serial"
 
   let serial: Int64
   /// Whether the node asks for new certificates.
@@ -37,6 +39,10 @@ public struct NodeOrder: Sendable, Equatable {
     node["metadata"]["annotations"][Self.doneAnnotation].string == "\(serial)"
   }
 
+  public func hasRenewedTokens(on node: Value) -> Bool {
+    node["metadata"]["annotations"][Self.tokensAnnotation].string == "\(serial)"
+  }
+
   /// The merge patch that sends the order.
   public func patch(for node: Value, signedBy authority: CertificateAuthority) throws -> Value {
     let signature = Base64.encode(try CABundle.signature(of: message(for: node), by: authority))
@@ -46,7 +52,10 @@ public struct NodeOrder: Sendable, Equatable {
   /// The merge patch that confirms the order. If the patch removes a newer order, the rotation command resends that
   /// one.
   var confirmation: Value {
-    ["metadata": ["annotations": [Self.annotation: .null, Self.doneAnnotation: Value("\(serial)")]]]
+    let done: Value = Value("\(serial)")
+    return [
+      "metadata": ["annotations": [Self.annotation: .null, Self.doneAnnotation: done, Self.tokensAnnotation: done]]
+    ]
   }
 
   private var fields: String { "\(serial).\(renews ? "renew" : "trust").\(Base64.encode(bundle.utf8))" }

@@ -19,6 +19,14 @@ final class TokenCache: Sendable {
     return tokens.withLock { $0.values.map { Self.time(to: $0.renewal, now) }.min() }
   }
 
+  /// Has each token replaced at its next use.
+  func makeDue() {
+    let now: ClockReading = now()
+    tokens.withLock { tokens in
+      for key in Array(tokens.keys) { tokens[key]?.renewal = now }
+    }
+  }
+
   /// The API server's clock may have been set as well, and the token then dates from the future.
   private static func time(to renewal: ClockReading, _ now: ClockReading) -> Duration {
     now.wasSet(since: renewal) ? .zero : renewal.since(now)

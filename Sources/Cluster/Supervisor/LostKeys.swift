@@ -1,0 +1,32 @@
+import ClusterPlan
+import Diagnostics
+import Linux
+import Logging
+import Machines
+import Primitives
+import RequestHandlers
+
+/// Keeps a control-plane machine that has lost one of the cluster's keys from starting with another.
+enum LostKeys {
+  static func check(_ options: UpOptions, state: MachineState, history: HistoryRecord) throws {
+    let directory: String = options.directory
+    // An API server writes these once it has all keys, and they outlast the loss of the whole `pki`.
+    let hasServed: Bool = ["kubeconfig", "scheduler.kubeconfig"].allSatisfy { Disk.exists("\(directory)/\($0)") }
+    let hasStore: Bool = options.foreignStore != nil || MemberData(machine: directory).storeCluster != nil
+    var used: [String] = hasStore && (hasServed || history.isFresh) ? ClusterKeys.required : []
+    if hasStore, state.store?.peers.isEmpty == false { used += ["etcd/ca.crt", "etcd/ca.key"] }
+    do {
+      try ClusterPKI.checkNoKeyIsLost(
+        in: directory, used: used,
+        signsTokens: !options.overrides("--service-account-signing-key-file", of: "apiserver"))
+    } catch { throw StartFailure(cause: error) }
+    // An operator may have chosen the token, so this doesn't stop the start.
+    if let token = try? Disk.read(directory + "/pki/admin.token", limit: 4096), (1..<32).contains(token.count),
+      token.last != UInt8(ascii: "\n")
+    {
+      say(
+        "pki/admin.token looks truncated: it is short, and has no line end. If clients with that token are refused, "
+          + "copy the file from another control-plane machine or a snapshot, and start again")
+    }
+  }
+}

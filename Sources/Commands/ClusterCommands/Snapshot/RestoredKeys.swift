@@ -1,0 +1,99 @@
+import ArgumentParser
+import Backup
+import ClusterPlan
+import Diagnostics
+import EtcdTools
+import Machines
+import PastObjects
+import Primitives
+import RequestHandlers
+import StoreMember
+
+/// Chooses the keys of a restored cluster: the newest that are known, unless a flag asks for the backup's.
+struct RestoredKeys: ParsableArguments {
+  /// What the choice of the encryption keys needs, once the restore knows the revisions.
+  struct Choice {
+    fileprivate let known: KnownKeys
+    /// The backup's own keys; nil if the restore adds none to them.
+    fileprivate let original: ClusterKeys?
+
+    /// - Parameters:
+    ///   - revision: the backup's.
+    ///   - present: that of the store that the restore replaces; zero without one.
+    func keepEncryptionKeys(in backup: inout ClusterBackup, revision: Int64, present: Int64) {
+      guard let original, let keys = backup.keys,
+        let merged = known.addingEncryptionKeys(to: keys, original: original, after: revision, present: present)
+      else { return }
+      backup.keys = merged
+      printNow("The cluster keeps its newer encryption keys, beside those of the backup.")
+    }
+  }
+
+  @Flag(
+    help: ArgumentHelp(
+      "Restore the backup's CAs and keys even if this machine or the archive has newer ones. Credentials that "
+        + "'martlet certificate' has revoked since the backup then work again, and newer ones may stop working."))
+  var undoRotations: Bool = false
+
+  /// Gives the backup its keys, and has the restore revoke the credentials in its store that those keys have outlived.
+  ///
+  /// - Parameter source: the archive that the backup was replayed from.
+  func choose(
+    for backup: inout ClusterBackup, of restore: inout ClusterRestore, place: SnapshotPlace, source: ArchiveSource?,
+    scratch: Scratch
+  ) async throws -> Choice {
+    let known: KnownKeys = await KnownKeys(
+      directory: restore.directory, snapshots: place.folder, archives: archives(at: place, beside: source),
+      scratch: scratch)
+    let original: ClusterKeys? = backup.keys
+    let given: ClusterKeys = try original ?? ClusterKeys(dataDirectory: restore.directory)
+    guard !undoRotations else {
+      if let original, let serial = known.rotations(after: original).map(\.mark.serial).max() {
+        backup.keys = try original.undoingRotations(through: serial)
+        printNow("The restore undoes later rotations, so the credentials that they revoked work again.")
+      }
+      return Choice(known: known, original: nil)
+    }
+    for warning in known.warnings { printNow(LogLines.escaped("Warning: \(warning).")) }
+    if let find = try known.successor(of: given), let newer = find.keys {
+      // A backup with keys replaces the machine's ranges too.
+      if original == nil, backup.network == nil {
+        backup.network = try MachineState(directory: restore.directory).network?.object
+      }
+      backup.keys = try KnownKeys.rotating(given, to: newer)
+      report(find)
+    }
+    let revoked: RevokedCredentials = RevokedCredentials(by: (backup.keys ?? given).mark, since: original?.mark)
+    if !revoked.isEmpty {
+      let past: ClusterPast = try ClusterPast(
+        dataDirectory: backup.keys == nil ? restore.directory : nil, keyFile: nil, scratch: scratch)
+      restore.puts += try past.read(backup, revoked.puts)
+    }
+    return Choice(known: known, original: original)
+  }
+
+  /// Whether a backup's keys bring back credentials that the machine's own have replaced.
+  static func revives(_ keys: ClusterKeys, beside own: ClusterKeys) -> Bool {
+    !keys.mark.supersedes(own.mark) && ["ca.crt", "sa.key", "admin.token"].contains { keys.files[$0] != own.files[$0] }
+  }
+
+  private func archives(at place: SnapshotPlace, beside source: ArchiveSource?) async -> [ArchiveSource] {
+    var found: [ArchiveSource?] = [source, try? ArchiveSource(directory: place.folder)]
+    if source == nil, place.s3.etcdS3 {
+      do { found.append(try await place.archive()) } catch {
+        printNow(LogLines.escaped("Warning: cannot look for newer keys in the bucket: \(error)."))
+      }
+    }
+    var names: Set<String> = []
+    return found.compactMap(\.self).filter { names.insert($0.name).inserted }
+  }
+
+  private func report(_ find: KnownKeys.Find) {
+    printNow(
+      LogLines.escaped(
+        "The cluster keeps the newer keys in \(find.place), so the credentials that were revoked after the backup "
+          + "stay revoked. To restore the backup's keys instead, give --undo-rotations."))
+    guard find.mark.tokenKeys?.trustsOthers == true else { return }
+    printNow("Warning: those keys are of an unfinished rotation; run 'martlet certificate rotate-ca' afterwards.")
+  }
+}
