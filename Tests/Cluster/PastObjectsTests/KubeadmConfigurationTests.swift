@@ -52,6 +52,23 @@ import Testing
       ])
   }
 
+  @Test func theVersionIsKept() throws {
+    func served(_ stated: String, image: String = "", flag: String = "") throws -> KubernetesVersion {
+      let pod: String = """
+        {metadata: {labels: {component: kube-apiserver}}, spec: {containers: [{image: '\(image)', args: ['\(flag)']}]}}
+        """
+      let own: KubeadmConfiguration = try configuration("kubernetesVersion: \(stated)", pod: pod)
+      #expect(lines(own) == [])
+      return try own.version.served()
+    }
+    #expect(try served("v1.36.2") == .v136)
+    #expect(try served("v1.35.0", image: "10.0.0.1:5000/kube-apiserver:v1.36.1@sha256:1") == .v136)
+    #expect(try served("v1.36.2", flag: "--emulated-version=kube=1.35") == .v135)
+    #expect(try served("v1.33.9") == .v134)
+    #expect(throws: (any Error).self) { try served("v1.99.0") }
+    #expect(try KubeadmVersion(emulated: [], programs: [""], kubelets: ["v1.34.1", "v1.35.0"]).served() == .v135)
+  }
+
   @Test func tokensKeepTheIssuerOfTheDomainOrOfTheManifest() throws {
     let domain: String = "networking: {dnsDomain: corp.example}"
     #expect(

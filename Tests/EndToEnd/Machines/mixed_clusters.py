@@ -357,6 +357,7 @@ def move_in(control: Machine, worker: Machine) -> None:
     join_kubelet(cluster, worker, token, pin)
     start_web(cluster)
     cluster.kubectl("create secret generic login --from-literal=password=kept")
+    cluster.kubectl("create service loadbalancer pending --tcp=8080")
     account = cluster.kubectl("create token default").strip()
     container = cluster.get("/api/v1/namespaces/default/pods/web")["status"]["containerStatuses"][0]["containerID"]
 
@@ -385,6 +386,8 @@ def move_in(control: Machine, worker: Machine) -> None:
     wait_until("the kubelet runs a later pod", lambda: is_ready(cluster.get("/api/v1/namespaces/default/pods/later")))
     assert cluster.get("/api/v1/namespaces/default/pods/web")["status"]["containerStatuses"][0]["containerID"] == container
     assert cluster.kubectl("create service clusterip later --tcp=80 -o jsonpath={.spec.clusterIP}").startswith("10.50.")
+    wait_until("the load balancer leaves the Service pending",
+               lambda: "martlet.io/keep-pending" in cluster.kubectl("get service pending -o jsonpath={.status.conditions}"))
 
 
 def static_pod(control: Machine, _: Machine) -> None:

@@ -51,36 +51,21 @@ public enum ForeignParts {
   /// Names the objects on which Martlet's built-in add-ons will act, although nothing may have so far.
   static func additions(_ objects: (String) throws -> [AnyObjectView]) throws -> [String] {
     var found: [String] = []
-    func note(_ text: String, _ affected: [AnyObjectView]) {
-      let names: String =
-        affected.prefix(5).map(\.key).joined(separator: ", ") + (affected.count > 5 ? " and more" : "")
-      if !affected.isEmpty { found.append("\(text): \(names)") }
-    }
     if try objects("storageclasses/").isEmpty, try objects("configmaps/kube-system/kubeadm-config").isEmpty {
       found.append(
         "a default StorageClass will give new claims empty volumes; to bind prepared volumes instead, start with "
           + "--extra-config apiserver.local-storage-class=false")
     }
-    note(
-      "unless you start with --no-network-policy, Martlet enforces these NetworkPolicies, which the "
-        + "old network may have ignored",
-      try objects("networkpolicies/"))
-    note(
-      "unless you start with --extra-config controllers.load-balancer=false, these pending LoadBalancers "
-        + "open on the nodes' addresses",
-      try objects("services/specs/").filter {
-        $0.object["spec"]["type"] == "LoadBalancer" && !$0.object["spec"].has("loadBalancerClass")
-          && $0.object["status"]["loadBalancer"]["ingress"].elements.isEmpty
-      })
-    let hasDefault: Bool = try objects("ingressclasses/").contains {
-      $0.annotations["ingressclass.kubernetes.io/is-default-class"] == "true"
-    }
-    let ingresses: [AnyObjectView] = try objects("ingress/")
-    if !hasDefault, try !ingresses.isEmpty || !objects("ingressclasses/").isEmpty {
+    if case let policies = try objects("networkpolicies/"), !policies.isEmpty {
       found.append(
-        "unless you start with --no-ingress, Martlet's IngressClass becomes the default, and serves the Ingresses "
-          + "that name no class on the nodes' ports 80 and 443")
+        "unless you start with --no-network-policy, Martlet enforces these NetworkPolicies, which the old network may "
+          + "have ignored: \(names(of: policies.map(\.object)))")
     }
     return found
+  }
+
+  /// The names of the first objects.
+  static func names(of objects: [Value]) -> String {
+    objects.prefix(5).map { AnyObjectView($0).key }.joined(separator: ", ") + (objects.count > 5 ? " and more" : "")
   }
 }

@@ -54,6 +54,20 @@ public struct KubeadmConfiguration {
   let proxy: Value
   /// The mirror pods of the control plane.
   let pods: [Value]
+  var kubeletVersions: [String] = []
+
+  public var version: KubeadmVersion {
+    let server: Program = Self.programs[0]
+    let images: [String] = manifests(of: server).compactMap { $0["containers"][0]["image"].string }
+    let tags: [String] = images.compactMap { $0.prefix { $0 != "@" }.split(separator: ":").dropFirst().last }
+      .filter { !$0.contains("/") }.map(String.init)
+    return KubeadmVersion(
+      emulated: flags(of: server).filter { $0.name == "emulated-version" }.map(\.value),
+      programs: tags + [cluster["kubernetesVersion"].string ?? ""], kubelets: kubeletVersions)
+  }
+
+  /// Whether the kubelets give the profile `RuntimeDefault` to containers that name none.
+  public var hasSeccompDefault: Bool { kubelet["seccompDefault"] == true }
 
   /// The API server's flags that decide which service account tokens are valid; empty if they are the usual ones.
   public var tokenFlags: [String: [String]] {
@@ -72,11 +86,16 @@ public struct KubeadmConfiguration {
   ///   - network: the ranges that the restore keeps.
   ///   - hasEncryptionFile: whether the restore was given the API server's encryption configuration.
   public func settings(network: ClusterNetwork?, hasEncryptionFile: Bool) -> [KubeadmSetting] {
-    let kept: [String] = Self.tokenFlagNames + (hasEncryptionFile ? ["encryption-provider-config"] : [])
+    let kept: [String] =
+      Self.tokenFlagNames + ["emulated-version"] + (hasEncryptionFile ? ["encryption-provider-config"] : [])
     let nameServer: String? = network?.services.first.flatMap { $0.size > 10 ? "\($0[10])" : nil }
+    let keptOnNodes: [String: String] = [
+      "clusterDomain": domain, "clusterDNS": nameServer ?? "",
+      "seccompDefault": network?.agent["seccomp-default"] ?? "false",
+    ]
     return ConfigurationLeaf.all(in: cluster, maps: extraArgsMaps).flatMap(settings(of:))
       + Self.programs.flatMap { settings(of: $0, except: kept) }
-      + KubeadmComponent.kubelet.settings(of: kubelet, kept: ["clusterDomain": domain, "clusterDNS": nameServer ?? ""])
+      + KubeadmComponent.kubelet.settings(of: kubelet, kept: keptOnNodes)
       + KubeadmComponent.proxy.settings(of: proxy, kept: ["clusterCIDR": network?.pods.flagValue ?? ""])
   }
 
@@ -93,12 +112,11 @@ public struct KubeadmConfiguration {
     }
     guard !Self.defaults.contains("\(leaf.path)=\(leaf.text)") else { return [] }
     switch leaf.path {
-    // The restore takes the ranges and the domain, and `--pki` names the folder.
-    case "networking.podSubnet", "networking.serviceSubnet", "networking.dnsDomain", "certificatesDir": return []
+    // The restore takes the ranges, the domain and the version, and `--pki` names the folder.
+    case "networking.podSubnet", "networking.serviceSubnet", "networking.dnsDomain", "kubernetesVersion",
+      "certificatesDir":
+      return []
     case _ where leaf.path.hasSuffix(".extraArgs") || leaf.path.hasSuffix(".extraVolumes"): return []
-    case "kubernetesVersion":
-      guard !leaf.text.trimmingPrefix("v").hasPrefix("1.34.") else { return [] }
-      return all(.lost(reason: "the cluster is served as 1.34, until 'martlet version raise'"))
     case "apiServer.certSANs": return all(.upFlag(name: "tls-san", value: leaf.text))
     case "controlPlaneEndpoint":
       let host: String = (IPAddress(leaf.text) == nil ? StoreClient.Endpoint(leaf.text)?.host : nil) ?? leaf.text
@@ -208,5 +226,8 @@ extension KubeadmConfiguration {
       pods: try state.objects(below: "/registry/pods/kube-system/").map(\.object).filter {
         $0["metadata"]["annotations"].has("kubernetes.io/config.mirror")
       })
+    kubeletVersions = try state.objects(below: PastState.nodesPrefix).compactMap {
+      $0.object["status"]["nodeInfo"]["kubeletVersion"].string
+    }
   }
 }

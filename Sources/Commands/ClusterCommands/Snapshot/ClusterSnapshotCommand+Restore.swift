@@ -99,6 +99,7 @@ extension ClusterSnapshotCommand {
     var dryRun: Bool = false
 
     @OptionGroup var intent: RestoreIntent
+    @OptionGroup var keys: RestoredKeys
 
     @Option(
       help: .init(
@@ -122,8 +123,8 @@ extension ClusterSnapshotCommand {
 
     @Option(
       help: ArgumentHelp(
-        "Amount to increase the revision by, so that clients relist (default: a multiple of 1000000000 that "
-          + "exceeds every revision the old cluster is known to have used)."))
+        "Amount to increase the revision by, so that clients relist (default: beyond every revision that clients "
+          + "may have seen, also of an earlier restore)."))
     var bumpRevision: Int64?
 
     private var directory: String { origin.place.dataDirectory }
@@ -138,9 +139,13 @@ extension ClusterSnapshotCommand {
       let isRunning: Bool = (try? restore.checkNothingRuns()) == nil
       try await origin.scratch.withScratch(near: directory, sparesDisk: isRunning) { scratch in
         try await origin.withBackup(at: target, isRestore: true, in: scratch) { read, archive in
-          let (backup, flags): (ClusterBackup, [String]) = try completed(read, for: &restore, in: scratch)
+          let (whole, flags): (ClusterBackup, [String]) = try completed(read, for: &restore, in: scratch)
           if let archive { printNow(LogLines.escaped(archive.replayed.summary)) }
+          var backup: ClusterBackup = whole
+          let choice: RestoredKeys.Choice = try await keys.choose(
+            for: &backup, of: &restore, place: origin.place, source: archive?.source, scratch: scratch)
           let (revision, replaced) = try await plan(&restore, from: backup, isRunning: isRunning, in: scratch)
+          choice.keepEncryptionKeys(in: &backup, revision: revision, present: replaced)
           guard !dryRun else { return printNow("Nothing was changed.") }
           // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
           let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]
@@ -170,16 +175,26 @@ extension ClusterSnapshotCommand {
       }
       let past: ClusterPast = try ClusterPast(
         dataDirectory: pki == nil ? directory : nil, keyFile: nil, scratch: scratch)
+      var notes: [String] = []
       let (found, kubeadm, warnings): (StoredNetwork?, KubeadmConfiguration?, [String]) = try past.read(backup) {
         state in
         guard pki != nil else { return (try? StoredNetwork(state), nil, []) }
         if let problem = try ClusterOutline(state, time: nil).unreadable {
           throw StartFailure("some objects would be lost; give --encryption-provider-config: \(problem)")
         }
-        return (try StoredNetwork(state), try KubeadmConfiguration(state), try ForeignParts.warnings(about: state))
+        let kubeadm: KubeadmConfiguration = try KubeadmConfiguration(state)
+        let adoption: KubeadmAdoption = try KubeadmAdoption(state)
+        restore.puts += try adoption.puts(into: state, version: kubeadm.version.served())
+        notes = [try kubeadm.version.summary()] + adoption.notes
+        return (try StoredNetwork(state), kubeadm, try ForeignParts.warnings(about: state))
       }
-      (backup.network, backup.nodeRanges) = (found?.network.object, found?.nodeRanges?.flagValue)
-      var lines: [String] = [found?.summary].compactMap(\.self)
+      var network: ClusterNetwork? = found?.network
+      if kubeadm?.hasSeccompDefault == true, network != nil {
+        network?.agent["seccomp-default"] = "true"
+        notes.append("Its nodes keep seccompDefault, also those that join later.")
+      }
+      (backup.network, backup.nodeRanges) = (network?.object, found?.nodeRanges?.flagValue)
+      var lines: [String] = [found?.summary].compactMap(\.self) + notes
       if let flags = kubeadm?.tokenFlags, !flags.isEmpty, let key = backup.keys?.files["sa.key"] {
         restore.puts.append(try RestoredAccess.record(of: flags, tokenKey: key))
         let words: [String] = flags.sorted { $0.key < $1.key }.flatMap { name, values in
@@ -188,7 +203,7 @@ extension ClusterSnapshotCommand {
         lines.append("Its service account tokens stay valid: the cluster keeps \(words.joined(separator: " ")).")
       }
       let advice: KubeadmAdvice = KubeadmAdvice(
-        kubeadm?.settings(network: found?.network, hasEncryptionFile: encryptionProviderConfig != nil) ?? [])
+        kubeadm?.settings(network: network, hasEncryptionFile: encryptionProviderConfig != nil) ?? [])
       for line in lines + (warnings + advice.warnings).map({ "Warning: \($0)." }) { printNow(LogLines.escaped(line)) }
       return (backup, advice.flags)
     }
@@ -218,7 +233,10 @@ extension ClusterSnapshotCommand {
         warnings.append("the store that this replaces can't be read, and may be newer: \(error)")
       }
       let (restored, servers): (ClusterOutline, [String]) = try past.read(backup) {
-        (try ClusterOutline($0, time: backup.time), (try? $0.apiServers()) ?? [])
+        (
+          try ClusterOutline($0, time: backup.time).disregardingTokens(at: restore.puts.map(\.key)),
+          (try? $0.apiServers()) ?? []
+        )
       }
       if let name = bindVolume.first(where: { !restored.hasVolume(named: $0) }) {
         throw UsageFailure("--bind-volume: the backup has no PersistentVolume \(name)")
@@ -233,7 +251,7 @@ extension ClusterSnapshotCommand {
         backup, servers: servers, in: directory, isRunning: isRunning)
       (restore.history, preview.isRehearsal) = (record, record.claim.isRehearsal)
       if !preview.replacesAnotherCluster, let old = backup.keys, let own = try? ClusterKeys(dataDirectory: directory),
-        ["ca.crt", "sa.key", "admin.token"].contains(where: { old.files[$0] != own.files[$0] })
+        RestoredKeys.revives(old, beside: own)
       {
         warnings.append(
           "the backup has other keys than this machine, so credentials that were replaced are valid again")
@@ -250,7 +268,7 @@ extension ClusterSnapshotCommand {
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
       let isService: Bool = directory == SystemService.dataDirectory.map(DataDirectory.resolved)
       let isRehearsal: Bool = restore.history.claim.isRehearsal
-      var words: [String] = (isService ? ["--service"] : []) + (isRehearsal ? ["--no-node"] : [])
+      var words: [String] = isService ? ["--service"] : []
       words += ["--data-dir", directory.shellWord]
       if restore.storePorts != [2379, 22379, 32379] { words += ["--store-ports", storePorts] }
       words += flags
@@ -275,10 +293,8 @@ extension ClusterSnapshotCommand {
         return print("Then run 'martlet rejoin' on each other machine. \(RejoinCommand.newMachineAdvice).")
       }
       print(
-        "Warning: without --no-node, the rehearsal runs your pods and CronJobs with their real Secrets. They can then "
-          + "reach your production databases, mail servers and NFS exports.")
-      guard lastStart != nil else { return }
-      print("A later 'martlet rejoin' keeps --no-node. To run pods here again, restart 'martlet up' without that flag.")
+        "To run your pods and CronJobs too, add --rehearsal-pods. They have their real Secrets, so first cut this "
+          + "machine off from your production databases, mail servers and NFS exports.")
     }
   }
 }

@@ -34,6 +34,11 @@ public struct StoredValueReader: Sendable {
     throw StartFailure("cannot read \(key): \(reasons[0])")
   }
 
+  /// The value for an object that the state lacks, encrypted as the last of the given configurations says.
+  public func value(ofNew object: Value, at key: String) throws -> [UInt8] {
+    try (configurations.dropLast().last ?? EncryptionConfiguration()).encrypt(object.json, at: Array(key.utf8))
+  }
+
   /// The value for an object that takes the place of `former`, encrypted if that was.
   ///
   /// The last configuration that opens `former` is used, so the caller lists the state's own after any other.

@@ -7,12 +7,16 @@ import Primitives
 import Synchronization
 
 /// The version of Kubernetes that the cluster serves. `Docs/Internals/Formats/Cluster.md` has the format.
-struct VersionSetting: ClusterSetting {
-  let key: String = "/registry/clusterversion/kubernetes"
+package struct VersionSetting: ClusterSetting {
+  package let key: String = "/registry/clusterversion/kubernetes"
 
-  func encode(_ version: KubernetesVersion) -> [UInt8] { (["version": Value(version.description)] as Value).json }
+  package init() {}
 
-  func decode(_ stored: [UInt8]) throws -> KubernetesVersion {
+  package func encode(_ version: KubernetesVersion) -> [UInt8] {
+    (["version": Value(version.description)] as Value).json
+  }
+
+  package func decode(_ stored: [UInt8]) throws -> KubernetesVersion {
     guard let text: String = (try? Value(json: stored))?["version"].string else {
       throw StartFailure("the store's record \(key) is damaged: it must hold the cluster's version of Kubernetes")
     }
