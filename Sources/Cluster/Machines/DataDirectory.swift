@@ -1,7 +1,9 @@
+import EtcdTransport
 import Foundation
 import Linux
 import Primitives
 import SnapshotStorage
+import StoreMember
 
 /// Where `martlet up` keeps its data, for the commands that work on it.
 public enum DataDirectory {
@@ -103,12 +105,23 @@ public enum DataDirectory {
     throw StartFailure("no cluster is running in \(directory): start it, or give the --data-dir of a running one")
   }
 
-  /// The client URLs of the machine's store.
+  /// The client URLs of the machine's store, without those of stopped members, whose ports any user can take.
   ///
   /// - Throws: also where that store is stopped.
   public static func storeEndpoints(_ directory: String) throws -> [String] {
     try checkStoreRuns(directory)
-    return try lastStoreEndpoints(directory)
+    let urls: [String] = try lastStoreEndpoints(directory)
+    let folder: String = directory + "/store"
+    if Disk.names(in: folder).isEmpty { return urls }
+    let safe: [String] = urls.filter { url in
+      StoreClient.Endpoint(url).map { StoreGuard.isSafe($0, ofStoreIn: folder) } ?? true
+    }
+    guard !safe.isEmpty else {
+      throw StartFailure(
+        "the cluster's store doesn't answer: none of its members listens at \(urls.joined(separator: ", ")). "
+          + "Run 'martlet doctor'")
+    }
+    return safe
   }
 
   /// The client URLs that the machine's store had at its last start, for a command that only diagnoses.

@@ -1,4 +1,5 @@
 import Diagnostics
+import EtcdServer
 import Foundation
 import Linux
 import Primitives
@@ -18,6 +19,7 @@ extension StoreConfiguration {
       name: flags.name, dataDirectory: flags.dataDir?.nilIfEmpty ?? "\(flags.name).martlet",
       clients: list("--listen-client-urls", flags.listenClientUrls, takesAnyPort: true),
       peers: list("--listen-peer-urls", flags.listenPeerUrls, takesAnyPort: true))
+    isDataDirectoryGiven = flags.dataDir?.nilIfEmpty != nil
     logDirectory = flags.walDir?.nilIfEmpty
     if flags.move.moveFrom != nil { moveSource = { [move = flags.move] in try move.settings() } }
     backups = try flags.backups.plan(member: name, dataDirectory: dataDirectory)
@@ -112,6 +114,10 @@ extension StoreConfiguration {
     operation = try StoreOperation(flags.operation, replica: &replica)
     replica.release = Version.martlet
     security = try StoreSecurity(flags.security)
+    // `martlet up` often runs beside a browser, whose connections the store trusts as its user's.
+    security.webAccess = try WebAccess(
+      flags.security, isClosed: Supervision.isSupervised,
+      ownHosts: (listenClients + operation.listenHTTP + advertised).map(\.host))
   }
 }
 

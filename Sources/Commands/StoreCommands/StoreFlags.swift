@@ -52,13 +52,14 @@ enum StoreFlags {
   private static let restricting: Set<String> = [
     "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname",
     "peer-client-cert-auth", "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname", "cipher-suites", "tls-min-version", "protected-prefixes",
+    "peer-cert-allowed-hostname", "cipher-suites", "tls-min-version", "protected-prefixes", "cors", "host-whitelist",
     "etcd-s3-encryption-key-file", "etcd-s3-endpoint-ca",
   ]
 
   /// The names of those that rewritten arguments turn on.
   private static func restrictions(in arguments: [String]) -> Set<String> {
-    let given = arguments.filter { $0.hasPrefix("--") && !$0.hasSuffix("=false") && $0 != "--tls-min-version=TLS1.2" }
+    let usual: [String] = ["--tls-min-version=TLS1.2", "--cors=*", "--host-whitelist=*"]
+    let given = arguments.filter { $0.hasPrefix("--") && !$0.hasSuffix("=false") && !usual.contains($0) }
     return restricting.intersection(given.map { String($0.dropFirst(2).prefix { $0 != "=" }) })
   }
 
@@ -113,7 +114,10 @@ enum StoreFlags {
   ) throws -> [String] {
     if let flag {
       guard let value else { throw UsageFailure("--\(name) needs a value") }
-      return try StoreFlagTable.check(name, flag, value: value).map { [leftOut("--\(name)", because: $0)] } ?? []
+      // In etcd 3.6, a feature gate has replaced this flag.
+      let isGated = name == "feature-gates" && value.commaSeparated.contains("SetMemberLocalAddr=true")
+      let ignored = try StoreFlagTable.check(name, flag, value: value).map { [leftOut("--\(name)", because: $0)] } ?? []
+      return ignored + (isGated ? ["--set-member-localaddr=true"] : [])
     }
     guard let value else { return ["--\(name)"] }
     switch kinds[name] {

@@ -59,6 +59,8 @@ extension StoreSecurity {
       throw UsageFailure(
         "--\(prefix)-cert-allowed-cn and --\(prefix)-cert-allowed-hostname are mutually exclusive")
     }
+    peers.checksCallerAddress = !flags.peerSkipClientSanVerification
+    callsFromAdvertisedAddress = flags.setMemberLocaladdr
     peers.isSelfSigned = flags.peerAutoTls && !peers.hasCertificate
     for (options, names, flags) in [
       (clients, clients.allowedHostnames, ["--client-crl-file", "--client-cert-allowed-hostname"]),
@@ -91,6 +93,24 @@ extension StoreSecurity {
         "--cipher-suites cannot be chosen with --tls-min-version TLS1.3, whose suites are fixed")
     }
     do { try options.checkCipherSuites() } catch { throw UsageFailure("--cipher-suites", cause: error) }
+  }
+}
+
+extension WebAccess {
+  /// - Parameters:
+  ///   - isClosed: whether the defaults keep web pages out, instead of being etcd's.
+  ///   - ownHosts: the hosts in the member's client URLs.
+  init(_ flags: StoreSecurityFlags, isClosed: Bool, ownHosts: [String]) throws {
+    let origins: [String] = flags.cors.commaSeparated
+    let hosts: [String] = flags.hostWhitelist.commaSeparated
+    if let wrong = origins.first(where: { $0 != "*" && $0.firstRange(of: "://") == nil }) {
+      throw UsageFailure("--cors: '\(wrong)' is not an origin such as https://example.com:8443")
+    }
+    if isClosed {
+      self.init(origins: origins, hosts: hosts + ownHosts + ["localhost"], allowsAddresses: true)
+    } else {
+      self.init(origins: origins.isEmpty ? ["*"] : origins, hosts: hosts.isEmpty ? ["*"] : hosts)
+    }
   }
 }
 

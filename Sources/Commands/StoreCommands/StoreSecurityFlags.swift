@@ -51,6 +51,20 @@ struct StoreSecurityFlags: ParsableArguments {
   @Option(help: "Generate a self-signed certificate for https:// client URLs.")
   var autoTls = false
 
+  @Option(
+    help: """
+      Origins of the web pages that may use the store, separated by commas, or '*' for all (default: all, but none in \
+      'martlet up').
+      """)
+  var cors: String = ""
+
+  @Option(
+    help: """
+      Host names that HTTP requests without TLS may be addressed to, separated by commas, or '*' for all (default: \
+      all). The store of 'martlet up' accepts only these names, IP addresses, localhost and the names in its URLs.
+      """)
+  var hostWhitelist: String = ""
+
   // MARK: The peer port
 
   @Option(help: "Certificate (PEM) for https:// peer URLs.")
@@ -79,6 +93,12 @@ struct StoreSecurityFlags: ParsableArguments {
 
   @Option(help: "Allowed host names; a peer certificate must be valid for one of them.")
   var peerCertAllowedHostname = ""
+
+  @Option(help: "Admit a peer whose certificate names other addresses or hosts than the one that it calls from.")
+  var peerSkipClientSanVerification: Bool = false
+
+  @Option(help: "With a peer certificate, call the other members from the address in --initial-advertise-peer-urls.")
+  var setMemberLocaladdr: Bool = false
 
   @Option(help: "Generate a self-signed certificate for https:// peer URLs.")
   var peerAutoTls = false

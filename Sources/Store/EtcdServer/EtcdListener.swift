@@ -255,9 +255,11 @@ public final class EtcdListener: Sendable {
       loop.start()
       let socket = ClientSocket(pacer: loop.pacer, usesTLS: usesTLS) { self.connectionLog.ended(peer, $0) }
       try channel.pipeline.syncOperations.addHandler(socket)
+      // A port may serve both schemes, and only its connections with TLS have an identity.
+      let isSecured = usesTLS && (try? channel.pipeline.syncOperations.handler(type: ConnectionIdentity.self)) != nil
       let endpoints = Endpoints(
-        server: self, front: self.front, loop: loop, isForMetrics: service == .metrics, isGuest: isGuest, socket: socket
-      )
+        server: self, front: self.front, loop: loop, isForMetrics: service == .metrics, isGuest: isGuest,
+        isPlainTCP: !isSecured && channel.localAddress?.port != nil, socket: socket)
       switch detected {
       case .http2:
         socket.channel = channel as? PooledChannel

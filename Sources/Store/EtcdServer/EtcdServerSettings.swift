@@ -63,6 +63,8 @@ public struct EtcdServerSettings: Sendable {
   public var namesUsersByCertificate = false
   /// `--protected-prefixes`: the keys that guests can't reach (`GuestPolicy`).
   public var protectedPrefixes: [[UInt8]] = []
+  /// `--cors` and `--host-whitelist`.
+  public var webAccess: WebAccess = WebAccess()
   /// `--watch-progress-notify-interval`: how long a watcher that asked for it may be silent.
   public var watchProgressInterval = Duration.seconds(600)
   /// Gives memory that has fallen free back to the system, when a client asks to defragment. May take a while.

@@ -117,7 +117,10 @@ public enum PeerInquiry {
     let group = MultiThreadedEventLoopGroup.singleton
     let promise = group.any().makePromise(of: [UInt8].self)
     do {
-      let channel = try await ClientBootstrap(group: group)
+      var bootstrap: ClientBootstrap = ClientBootstrap(group: group)
+      if let source = security?.source { bootstrap = bootstrap.bind(to: source) }
+      let channel =
+        try await bootstrap
         .connectTimeout(min(Limits.connectTimeout, timeout))
         .channelInitializer { channel in
           channel.eventLoop.makeCompletedFuture {

@@ -143,9 +143,10 @@ final class PeerLink: @unchecked Sendable {
     let bound = NIOLoopBound(self, eventLoop: loop)
     let address = address
     let admission = address.isSecured ? nil : settings.admission
+    let source = settings.security?.source
     PeerLink.diallers.runIfActive(eventLoop: loop) {
       let descriptor = try PeerSocket.connect(
-        host: address.host, port: address.port, timeout: Limits.connectTimeout)
+        host: address.host, port: address.port, from: source, timeout: Limits.connectTimeout)
       do { try admission?.dialled(address.host, address.port) } catch {
         close(descriptor)
         throw error

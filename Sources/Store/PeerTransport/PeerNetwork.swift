@@ -21,7 +21,10 @@ public final class PeerNetwork: PeerSender {
       ) throws -> Bool
     public var accepted: Accepting
     public var dialled: Dialling
-    public init(accepted: @escaping Accepting, dialled: @escaping Dialling) {
+    /// The address to call from, which the member's certificate names; nil lets the system choose.
+    public var source: SocketAddress?
+    public init(source: SocketAddress? = nil, accepted: @escaping Accepting, dialled: @escaping Dialling) {
+      self.source = source
       self.accepted = accepted
       self.dialled = dialled
     }

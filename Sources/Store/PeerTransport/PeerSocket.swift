@@ -7,7 +7,7 @@ enum PeerSocket {
   ///
   /// - Throws: the last address's failure.
   static func connect(
-    host: String, port: Int, timeout: TimeAmount
+    host: String, port: Int, from source: SocketAddress? = nil, timeout: TimeAmount
   ) throws(PeerNetworkError) -> Int32 {
     var hints = addrinfo()
     hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
@@ -23,7 +23,7 @@ enum PeerSocket {
     while let address = next?.pointee {
       next = address.ai_next
       do throws(PeerNetworkError) {
-        return try connect(address, timeout: timeout)
+        return try connect(address, from: source, timeout: timeout)
       } catch {
         failure = error
       }
@@ -32,7 +32,7 @@ enum PeerSocket {
   }
 
   private static func connect(
-    _ address: addrinfo, timeout: TimeAmount
+    _ address: addrinfo, from source: SocketAddress?, timeout: TimeAmount
   ) throws(PeerNetworkError) -> Int32 {
     let descriptor = socket(
       address.ai_family,
@@ -40,6 +40,7 @@ enum PeerSocket {
     guard descriptor >= 0 else { throw failed("socket", errno) }
     giveUp(descriptor, after: Limits.unacknowledged)
     do throws(PeerNetworkError) {
+      if let source, source.withSockAddr({ bind(descriptor, $0, socklen_t($1)) }) != 0 { throw failed("bind", errno) }
       if Glibc.connect(descriptor, address.ai_addr, address.ai_addrlen) != 0 {
         guard errno == EINPROGRESS else { throw failed("connect", errno) }
         try awaitConnection(descriptor, timeout)

@@ -71,13 +71,17 @@ public struct MemberServer {
     onRecovery: () -> Void = {}, until stop: @escaping @Sendable () async -> Void
   ) async throws -> End {
     warn()
-    try refuseForeignData()
+    // An operator may start the member by hand as root, for example once with `--force-new-cluster`.
+    let dataOwner: DataOwner? = DataOwner(of: configuration.dataDirectory)
+    defer { dataOwner?.giveBack() }
+    try ForeignData.refuse(for: configuration)
     configuration.logDirectory = try StoreLogPlace.settle(
       data: configuration.dataDirectory, given: configuration.logDirectory)
     let tls = try StoreTLS(configuration, log: log)
     let repair: SelfRepair = SelfRepair(configuration, security: tls.peerSecurity, log: log)
     let storeGuard = StoreGuard(configuration.security, log: log)
     let historyStart: HistoryStart = HistoryStart(repair)
+    historyStart.noteForceFlag()
     try historyStart.checkStandDown()
     let (historyGuard, disk): (HistoryGuard, ReplicaDisk)
     var recovered: RecoveredReplica
@@ -179,6 +183,7 @@ public struct MemberServer {
     settings.bcryptCost = configuration.security.bcryptCost
     settings.namesUsersByCertificate = configuration.security.namesUsersByCertificate
     settings.protectedPrefixes = configuration.security.protectedPrefixes
+    settings.webAccess = configuration.security.webAccess
     settings.addMetrics = { [directory = configuration.dataDirectory] in
       BackupStatus.addMetrics(of: directory, to: &$0)
       ArchiveStatus.addMetrics(of: directory, to: &$0)
@@ -217,10 +222,12 @@ public struct MemberServer {
     let callsEnd: ContinuousClock.Instant? =
       historyGuard.isLoneCopy && !Supervision.isSupervised ? .now + FormerPeers.timeout : nil
     let archives: MemberArchives = MemberArchives(configuration, replica: replica, log: log)
+    let bump: StartBump = StartBump(configuration, log: log)
     let announcement = Task {
       do {
         try await Readiness.announce(replica, log: log) {
           try await move.waitForCutOver(replica, listen: listen)
+          try await bump.bumpWithFounders(replica)
           if waitsForArchive { await archives.waitUntilBegun() }
           if let callsEnd { try await Task.sleep(until: callsEnd) }
           server.serve()
@@ -293,16 +300,6 @@ public struct MemberServer {
     }
   }
 
-  private func refuseForeignData() throws {
-    guard access("\(configuration.dataDirectory)/member/wal", F_OK) != 0 else {
-      throw StartFailure(
-        "the data directory \(configuration.dataDirectory) holds etcd's data (\"member\"), which has a different "
-          + "format: give this member a --data-dir of its own, which 'martlet util import' can create from a snapshot "
-          + "of that etcd (in the image: 'etcdutl import'). Nothing was changed; see 'Migrate from etcd' in the manual"
-      )
-    }
-  }
-
   private func foundingMark(of member: NodeID) throws -> FoundingMark? {
     do {
       return try FoundingMark.read(from: configuration.dataDirectory, member: member, on: LinuxFileSystem())
@@ -325,9 +322,18 @@ public struct MemberServer {
         return (origin, try open(origin))
       }
       try check(recovered, of: origin.identity.member)
-      if let historyGuard = try await start.settle(&recovered, isOriginal: isOriginal, disk: disk) {
+      guard let historyGuard = try await start.settle(&recovered, isOriginal: isOriginal, disk: disk) else { continue }
+      let bump: StartBump = StartBump(configuration, log: log)
+      guard try bump.isDueAlone(recovered, member: origin.identity.member) else {
         return (historyGuard, recovered, disk)
       }
+      try bump.bumpAlone(&recovered, disk: disk)
+      let droppedTail: DroppedTail? = recovered.droppedTail
+      // Memory must not hold the state twice.
+      _ = consume recovered
+      var reopened: (recovered: RecoveredReplica, disk: ReplicaDisk) = try open(origin)
+      reopened.recovered.droppedTail = droppedTail
+      return (historyGuard, reopened.recovered, reopened.disk)
     }
   }
 

@@ -73,19 +73,22 @@ public struct StoreGuard: Sendable {
     }
   }
 
-  /// Fails unless a trusted process listens at a loopback endpoint of the store whose members' data is in `folder`.
-  /// A user who has taken the port of a stopped member could otherwise hand out a forged snapshot.
-  public static func verifyListener(at endpoint: StoreClient.Endpoint, ofStoreIn folder: String) async throws {
+  /// False for a loopback endpoint of the store whose members' data is in `folder`, unless a trusted process listens
+  /// there. A user who has taken the port of a stopped member could otherwise forge answers and snapshots. Blocks.
+  public static func isSafe(_ endpoint: StoreClient.Endpoint, ofStoreIn folder: String) -> Bool {
     var facts: stat = stat()
-    guard !endpoint.isSecure, IPAddress(endpoint.host)?.isLoopback == true, stat(folder, &facts) == 0 else { return }
+    guard !endpoint.isSecure, IPAddress(endpoint.host)?.isLoopback == true, stat(folder, &facts) == 0 else {
+      return true
+    }
     let trust: LocalTrust = LocalTrust(users: [facts.st_uid])
     // Where the kernel names no owners, only a store that trusts everybody can run.
-    let isTrusted: Bool? = try? await NIOThreadPool.singleton.runIfActive {
-      try trust.isTrusted(listenerAt: .makeAddressResolvingHost(endpoint.host, port: endpoint.port))
-    }
-    if isTrusted == false {
-      throw StoreError(.unavailable, "can't connect to \(endpoint): no trusted process listens there")
-    }
+    return (try? trust.isTrusted(listenerAt: .makeAddressResolvingHost(endpoint.host, port: endpoint.port))) != false
+  }
+
+  /// Fails unless the endpoint `isSafe`.
+  public static func verifyListener(at endpoint: StoreClient.Endpoint, ofStoreIn folder: String) async throws {
+    if try await NIOThreadPool.singleton.runIfActive({ isSafe(endpoint, ofStoreIn: folder) }) { return }
+    throw StoreError(.unavailable, "can't connect to \(endpoint): no trusted process listens there")
   }
 
   /// Fails if the kernel doesn't report socket owners, because even the API server would then be an untrusted client.

@@ -8,7 +8,9 @@ import TransportSecurity
 /// The TLS of a member's ports: what the flags and the URLs' schemes ask for.
 struct StoreTLS: Sendable {
   private let clients: TransportSecurityContext?
-  private let peers: TransportSecurityContext?
+  let peers: TransportSecurityContext?
+  /// `--set-member-localaddr`: the first advertised peer address that another machine can reach.
+  let source: SocketAddress?
   private let namesUsers: Bool
   /// Peer addresses that the flags give as `https://`, as `host:port`.
   private let securedPeers: Set<String>
@@ -16,6 +18,7 @@ struct StoreTLS: Sendable {
   init(_ configuration: StoreConfiguration, log: Logger) throws {
     let security = configuration.security
     namesUsers = security.namesUsersByCertificate
+    source = security.callsFromAdvertisedAddress ? try Self.advertisedAddress(configuration) : nil
     clients = try Self.context(
       security.clients,
       configuration.listenClients + configuration.operation.listenMetrics
@@ -36,6 +39,12 @@ struct StoreTLS: Sendable {
           "a client URL is http:// and stays unsecured", metadata: ["url": "\(endpoint.url)"])
       }
     }
+  }
+
+  private static func advertisedAddress(_ configuration: StoreConfiguration) throws -> SocketAddress? {
+    let urls: [Endpoint] = configuration.initialCluster.filter { $0.name == configuration.name }.flatMap(\.urls)
+    let address: IPAddress? = urls.compactMap { IPAddress($0.host) }.first { !$0.isLoopback && $0.number != 0 }
+    return try address.map { try SocketAddress(ipAddress: $0.description, port: 0) }
   }
 
   /// Nil where no URL asks for TLS, unless it is wanted all the same.
@@ -81,6 +90,7 @@ struct StoreTLS: Sendable {
     guard let peers else { return nil }
     let secured = securedPeers
     return PeerNetwork.Security(
+      source: source,
       accepted: { channel, host, port in
         guard secured.contains("\(host):\(port)") else { return false }
         try peers.secureAccepted(channel)

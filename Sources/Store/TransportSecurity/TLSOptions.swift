@@ -23,6 +23,8 @@ public struct TLSOptions: Sendable {
   public var allowedCommonNames: [String] = []
   /// If not empty, the other side's certificate must be good for one of these names or addresses.
   public var allowedHostnames: [String] = []
+  /// Whether a caller's certificate must fit the address that it calls from: see ``CertificateHosts``.
+  public var checksCallerAddress: Bool = false
   public var minimumVersion = Version.tls12
   public var maximumVersion: Version?
   /// Names of TLS 1.2 cipher suites; empty for the usual ones.
@@ -62,6 +64,8 @@ enum Limits {
   /// How often files are looked at for changes, at most; a new certificate counts for the connections
   /// made after that.
   static let reloadSeconds: UInt64 = 1
+  /// Bytes that a caller may send while its names are looked up. A member sends only its hello before it is admitted.
+  static let heldBytes: Int = 64 << 10
   /// Bytes of a file of certificates: those of all public authorities are a quarter of a megabyte.
   static let fileBytes = 16 << 20
 }

@@ -1,3 +1,4 @@
+import Dispatch
 import Logging
 import NIOCore
 import NIOSSL
@@ -65,7 +66,7 @@ public final class TransportSecurityContext: Sendable {
       [
         handler, follower,
         HandshakeGuard(
-          options: options, verifies: options.verifiesClients,
+          options: options, verifies: options.verifiesClients, checksAddress: options.checksCallerAddress,
           onFailure: connections.ended, onIdentity: onIdentity),
       ], position: position)
   }
@@ -128,21 +129,28 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
   typealias InboundIn = ByteBuffer
   typealias InboundOut = ByteBuffer
 
+  /// Name lookups block, and must not hold up the pool that reads value files.
+  private static let lookups: DispatchQueue = DispatchQueue(label: "peer-names", attributes: .concurrent)
+
   private let options: TLSOptions
   private let verifies: Bool
+  private let checksAddress: Bool
   /// Told of a connection that is ended, and why.
   private let onFailure: (SocketAddress?, String) -> Void
   private let onIdentity: (((any Channel), String?) -> Void)?
   private var timeout: Scheduled<Void>?
   private var isEnded = false
+  /// What the caller has sent while its names are looked up; nil at other times.
+  private var held: ByteBuffer?
 
   init(
-    options: TLSOptions, verifies: Bool,
+    options: TLSOptions, verifies: Bool, checksAddress: Bool = false,
     onFailure: @escaping (SocketAddress?, String) -> Void,
     onIdentity: (((any Channel), String?) -> Void)?
   ) {
     self.options = options
     self.verifies = verifies
+    self.checksAddress = checksAddress
     self.onFailure = onFailure
     self.onIdentity = onIdentity
   }
@@ -151,7 +159,8 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
     timeout = context.eventLoop.assumeIsolated().scheduleTask(
       in: .seconds(Limits.handshakeSeconds)
     ) { [self] in
-      end(context, "the TLS handshake took more than \(Limits.handshakeSeconds) s")
+      let step: String = held == nil ? "the TLS handshake" : "looking up the names in the certificate"
+      end(context, "\(step) took more than \(Limits.handshakeSeconds) s")
     }
   }
 
@@ -171,19 +180,42 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
   }
 
   func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-    guard case TLSUserEvent.handshakeCompleted = event else {
+    guard let completion = event as? TLSUserEvent, case .handshakeCompleted = completion else {
       context.fireUserInboundEventTriggered(event)
       return
     }
     if isEnded { return }
-    if verifies {
-      do {
-        try check(context)
-      } catch {
-        return end(context, "\(error)")
-      }
+    guard verifies else { return admit(context, after: completion) }
+    let certificate: NIOSSLCertificate
+    do { certificate = try check(context) } catch { return end(context, "\(error)") }
+    guard checksAddress else { return admit(context, after: completion) }
+    checkAddress(context, against: CertificateHosts(certificate), after: completion)
+  }
+
+  private func checkAddress(
+    _ context: ChannelHandlerContext, against hosts: CertificateHosts, after completion: TLSUserEvent
+  ) {
+    guard let caller = IPAddress(context.remoteAddress) else { return end(context, "the caller's address is unknown") }
+    let verdict: EventLoopPromise<Bool> = context.eventLoop.makePromise()
+    verdict.futureResult.assumeIsolated().whenSuccess { [self] isAdmitted in
+      guard !isEnded, context.channel.isActive else { return }
+      if isAdmitted { return admit(context, after: completion) }
+      end(
+        context,
+        "the certificate is for \(hosts), but the caller is at \(caller): add that address to the certificate, or "
+          + "start this member with --peer-skip-client-san-verification")
     }
-    context.fireUserInboundEventTriggered(event)
+    if let isAdmitted = hosts.admitsWithoutLookup(caller) { return verdict.succeed(isAdmitted) }
+    held = ByteBuffer()
+    Self.lookups.async { verdict.succeed(hosts.admits(caller)) }
+  }
+
+  private func admit(_ context: ChannelHandlerContext, after completion: TLSUserEvent) {
+    context.fireUserInboundEventTriggered(completion)
+    if let bytes = held.take(), bytes.readableBytes > 0 {
+      context.fireChannelRead(wrapInboundOut(bytes))
+      context.fireChannelReadComplete()
+    }
     context.pipeline.syncOperations.removeHandler(self, promise: nil)
   }
 
@@ -193,9 +225,16 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
   }
 
   /// Drops what a refused peer sends. A request may come with the handshake's last message, or while TLS shuts down.
-  func channelRead(context: ChannelHandlerContext, data: NIOAny) {}
+  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    guard !isEnded, let count = held?.readableBytes else { return }
+    let bytes: ByteBuffer = unwrapInboundIn(data)
+    guard count + bytes.readableBytes <= Limits.heldBytes else {
+      return end(context, "the caller sent too much before its certificate was checked")
+    }
+    held?.writeImmutableBuffer(bytes)
+  }
 
-  private func check(_ context: ChannelHandlerContext) throws {
+  private func check(_ context: ChannelHandlerContext) throws -> NIOSSLCertificate {
     let handler = try context.pipeline.syncOperations.handler(type: NIOSSLHandler.self)
     guard let certificate = handler.peerCertificate else {
       throw TransportSecurityError("the other side presented no certificate")
@@ -213,5 +252,6 @@ final class HandshakeGuard: ChannelInboundHandler, RemovableChannelHandler {
       throw TransportSecurityError("the certificate matches none of the allowed host names")
     }
     onIdentity?(context.channel, commonName)
+    return certificate
   }
 }

@@ -24,8 +24,11 @@ public final class TestCertificates {
   /// Issues a certificate, or a new one in an older one's place.
   ///
   /// - Parameter usage: what for.
-  public func issue(_ name: String, by authority: String, for usage: String = "serverAuth,clientAuth") throws {
-    try issue(name, by: authority, "subjectAltName=IP:127.0.0.1,DNS:localhost\nextendedKeyUsage=\(usage)")
+  public func issue(
+    _ name: String, by authority: String, for usage: String = "serverAuth,clientAuth",
+    hosts: String = "IP:127.0.0.1,DNS:localhost"
+  ) throws {
+    try issue(name, by: authority, "subjectAltName=\(hosts)\nextendedKeyUsage=\(usage)")
   }
 
   /// The certificate names its issuer in every way there is, as those of easy-rsa do.

@@ -42,9 +42,19 @@ final class StoreMembers: Part {
     try noteEndpoints()
     if shape.storeURL != nil { try StoreCredentials(directory: shape.directory).ensure(address: shape.address) }
     for member in shape.members {
-      try processes.launch(
-        "store-\(member.name)", shape.storeArguments(member), environment: ClusterShape.storeEnvironment)
+      try processes.launch("store-\(member.name)", shape.storeArguments(member), environment: environment)
     }
+  }
+
+  /// A machine may call from another address than its certificate has: it has several, or has just moved. Checking that
+  /// would keep nobody out, since the client port gives every certificate from the store's own CA full access. With the
+  /// operator's CA, which may sign for applications too, the check stays on.
+  private var environment: [String: String] {
+    var environment: [String: String] = ClusterShape.storeEnvironment
+    if !shape.options.overrides("--peer-trusted-ca-file", of: "store") {
+      environment["ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION"] = "true"
+    }
+    return environment
   }
 
   func waitUntilReady() async throws {

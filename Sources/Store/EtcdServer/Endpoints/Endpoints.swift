@@ -20,6 +20,8 @@ struct Endpoints {
   let isForMetrics: Bool
   /// Whether the connection is a guest's.
   var isGuest: Bool = false
+  /// Whether the connection is TCP without TLS.
+  var isPlainTCP: Bool = true
   var socket: ClientSocket?
 
   /// Bytes of the largest request body taken: JSON's base 64 takes a third more than the bytes, and names some more.
@@ -33,6 +35,15 @@ struct Endpoints {
     if isGuest { return true }
     return !loop.settings.protectedPrefixes.isEmpty
       && ["origin", "x-forwarded-for", "x-forwarded-uri"].contains { request.headers.contains(name: $0) }
+  }
+
+  /// Why `WebAccess` refuses a request. Scrapers reach a port for metrics by any name, as in etcd.
+  func webRefusal(of request: HTTPRequestHead) -> WebAccess.Refusal? {
+    loop.settings.webAccess.refusal(of: request.headers, checksHost: isPlainTCP && !isForMetrics)
+  }
+
+  private func crossOrigin(for exchange: any EndpointExchange) -> HTTPHeaders {
+    loop.settings.webAccess.narrowed(GatewayCall.crossOrigin, for: exchange.request)
   }
 
   func refuseBody(_ exchange: any EndpointExchange) {
@@ -52,6 +63,10 @@ struct Endpoints {
   ///   when its client leaves.
   func answer(_ exchange: any EndpointExchange, _ body: [UInt8]) -> GatewayCall? {
     let request = exchange.request
+    if let refusal = webRefusal(of: request) {
+      reply(exchange, refusal.status, refusal.text)
+      return nil
+    }
     let parts = request.uri.split(separator: "?", maxSplits: 1, omittingEmptySubsequences: false)
     let path = String(parts.first ?? "")
     let query = parts.count > 1 ? String(parts[1]) : ""
@@ -77,7 +92,7 @@ struct Endpoints {
       let bound = NIOLoopBound(call, eventLoop: loop.eventLoop)
       opening.hop(to: loop.eventLoop).whenSuccess { bound.value.start(body) }
       return call
-    case .OPTIONS: exchange.respond(.ok, GatewayCall.crossOrigin, [])
+    case .OPTIONS: exchange.respond(.ok, crossOrigin(for: exchange), [])
     default: refuseMethod(exchange, allowed: "POST")
     }
     return nil
@@ -250,7 +265,7 @@ struct Endpoints {
     _ exchange: any EndpointExchange, _ status: HTTPResponseStatus, type: String, headers more: HTTPHeaders,
     _ body: [UInt8]
   ) {
-    var headers = isForMetrics ? HTTPHeaders() : GatewayCall.crossOrigin
+    var headers = isForMetrics ? HTTPHeaders() : crossOrigin(for: exchange)
     headers.add(name: "content-type", value: type)
     headers.add(contentsOf: more)
     exchange.respond(status, headers, body)

@@ -25,8 +25,8 @@ final class HTTP2Endpoints: HTTP2Delegate {
 
   func http2(_ handler: HTTP2Handler, headers: HeaderBlock, on stream: StreamID, endStream: Bool) {
     var fields = HTTPHeaders()
-    for (name, value) in headers.copyFields() where !name.hasPrefix(":") {
-      fields.add(name: name, value: value)
+    for (name, value) in headers.copyFields() where !name.hasPrefix(":") || name == ":authority" {
+      fields.add(name: name == ":authority" ? "host" : name, value: value)
     }
     let request = HTTPRequestHead(
       version: .http2, method: HTTPMethod(rawValue: String(decoding: headers.method, as: UTF8.self)),

@@ -64,6 +64,8 @@ private final class PeerEndpointHandler: ChannelInboundHandler {
     case "/version": page = Endpoints.versions
     case "/members": page = members()
     case ClusterPosition.barrierPath[...] where exchange.request.method == .POST:
+      // A barrier writes to the log, and no web page has a use for that.
+      if exchange.request.headers.contains(name: "origin") { return exchange.respond(.forbidden, [:], []) }
       let bound: NIOLoopBound<HTTP1Exchange> = NIOLoopBound(exchange, eventLoop: eventLoop)
       return front.submit(ClusterPosition.barrier(token: 0, sink: BarrierSink(front: front, exchange: bound)))
     case LogReport.path[...] where exchange.request.method == .GET:

@@ -21,6 +21,7 @@ final class GatewayCall: LocalCallSink {
   private let exchange: any EndpointExchange
   private let front: any ReplicaFront
   private let route: GatewayRoute
+  private let webAccess: WebAccess
   /// What the services take for a connection, with one stream.
   private var connection: GRPCServerConnection!
   private let stream = StreamID(1)
@@ -29,6 +30,8 @@ final class GatewayCall: LocalCallSink {
   /// Whether the call is still to be answered.
   private(set) var isBusy = true
   private var hasStarted = false
+  /// Whether the call changes keys, so that no error may claim that nothing has happened.
+  private var isWrite = false
   /// The services are done with the call, whose answer is becoming JSON.
   private var isServed = false
   /// A unary call's response, until its status is known.
@@ -44,6 +47,7 @@ final class GatewayCall: LocalCallSink {
     self.isOpenEnded = isOpenEnded
     loop = endpoints.loop
     front = endpoints.front
+    webAccess = endpoints.loop.settings.webAccess
     services = loop.delegate(isGuest: endpoints.isFromGuest(exchange.request))
     self.exchange = exchange
     self.route = route
@@ -105,6 +109,7 @@ final class GatewayCall: LocalCallSink {
       return
     }
     bytes.withUnsafeBytes {
+      isWrite = route.method.changesKeys($0)
       services.grpc(connection, unary: route.method.rawValue, stream: stream, message: $0)
     }
   }
@@ -179,18 +184,17 @@ final class GatewayCall: LocalCallSink {
     guard message.count > EtcdServerLimits.rangePartBytes else {
       return answer(Result { try route.response(message) })
     }
-    guard fitsAsJSON(message) else { return fail(GRPCStatus(.responseTooLarge)) }
+    guard fitsAsJSON(message) else { return fail(isWrite ? WriteAdmission.outgrown : GRPCStatus(.responseTooLarge)) }
     isServed = true
     loop.backgroundJobs.run(
       BackgroundJob(
         isWanted: { self.isBusy }, make: { [route] in try route.response(message) }, done: { self.answer($0) }))
   }
 
-  /// A response of small records takes a dozen times its size on its way to JSON, and a state half as much again as is
-  /// counted of it.
   private func fitsAsJSON(_ message: [UInt8]) -> Bool {
-    guard message.count > loop.settings.maxRequestBytes * 2, let memory = front.status.memory else { return true }
-    return message.count * 12 <= memory.budgetBytes - memory.residentBytes / 2 * 3
+    let maxRequestBytes = loop.settings.maxRequestBytes
+    return message.count <= maxRequestBytes
+      || message.count <= front.largestGatewayResponse(maxRequestBytes, isApplied: isWrite)
   }
 
   private func answer(_ json: Result<[UInt8], any Error>) {
@@ -201,14 +205,14 @@ final class GatewayCall: LocalCallSink {
 
   private func succeed(_ json: [UInt8]) {
     isBusy = false
-    exchange.respond(.ok, Self.successHeaders, json)
+    exchange.respond(.ok, narrowed(Self.successHeaders), json)
   }
 
   private func fail(_ status: GRPCStatus) {
     isBusy = false
     let text = Self.quoted(status.message)
     exchange.respond(
-      Self.httpStatus(status.code), Self.jsonHeaders,
+      Self.httpStatus(status.code), narrowed(Self.jsonHeaders),
       Array("{\"error\":\(text),\"code\":\(status.code.rawValue),\"message\":\(text)}".utf8))
   }
 
@@ -223,7 +227,7 @@ final class GatewayCall: LocalCallSink {
         """.utf8)
       if !isStreamOpen {
         isBusy = false
-        return exchange.respond(http, Self.jsonHeaders, error)
+        return exchange.respond(http, narrowed(Self.jsonHeaders), error)
       }
       write(error)
     }
@@ -235,7 +239,7 @@ final class GatewayCall: LocalCallSink {
   private func openStream() {
     guard !isStreamOpen else { return }
     isStreamOpen = true
-    exchange.begin(Self.successHeaders)
+    exchange.begin(narrowed(Self.successHeaders))
   }
 
   private func write(_ line: [UInt8]) {
@@ -243,7 +247,9 @@ final class GatewayCall: LocalCallSink {
     exchange.write(line)
   }
 
-  /// Browsers' scripts from anywhere may ask, as with etcd's own defaults.
+  private func narrowed(_ headers: HTTPHeaders) -> HTTPHeaders { webAccess.narrowed(headers, for: exchange.request) }
+
+  /// Browsers' scripts from anywhere may ask, as with etcd's own defaults, unless `WebAccess` narrows these headers.
   static let crossOrigin: HTTPHeaders = [
     "access-control-allow-headers": "accept, content-type, authorization",
     "access-control-allow-methods": "POST, GET, OPTIONS, PUT, DELETE",

@@ -17,7 +17,9 @@ extension Endpoints {
       maxFrameSize: min(largestBody, Int(UInt32.max)),
       shouldUpgrade: { channel, request in
         let isTaken = Self.stream(for: request) != nil && request.headers.first(name: "sec-websocket-key") != ""
-        guard isTaken else { return channel.eventLoop.makeSucceededFuture(nil) }
+        guard isTaken, bound.value.webRefusal(of: request) == nil else {
+          return channel.eventLoop.makeSucceededFuture(nil)
+        }
         // A browser ends the connection where the subprotocol that it offered isn't taken.
         let answer: HTTPHeaders =
           WebSocketStream.token(in: request.headers) == nil ? [:] : ["sec-websocket-protocol": "Bearer"]

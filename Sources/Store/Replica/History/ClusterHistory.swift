@@ -47,7 +47,7 @@ public struct ClusterHistory: Sendable, Equatable {
   /// False for a rehearsal or a test copy, which is meant to run beside its original.
   public internal(set) var replacesAncestors: Bool
   /// The member that began this history alone, from its own log.
-  var forkedBy: NodeID?
+  public internal(set) var forkedBy: NodeID?
   /// The other members of that log. The log still names their addresses, which must not be dialled.
   public internal(set) var leftBehind: [NodeID] = []
   /// The histories that would have replaced this one, had it not kept serving or been reinstated.

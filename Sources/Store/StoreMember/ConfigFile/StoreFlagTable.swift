@@ -18,8 +18,6 @@ public enum StoreFlagTable {
     public var isSwitch = false
     /// The value that asks for nothing that is left out, and so needs no word.
     var usual: String?
-    /// The value that asks for a check which isn't made here, and so is refused.
-    var restricting: String?
     var treatment: Treatment
 
     static func withoutEffect(_ reason: String, isSwitch: Bool = false) -> Flag {
@@ -49,8 +47,6 @@ public enum StoreFlagTable {
   private static let noBackend = "there is no backend: changes are durable when they are acknowledged"
   private static let noFragments = "Martlet's data needs no defragmentation"
   private static let slices = "compaction is incremental and doesn't block requests"
-  private static let noAddressCheck =
-    "client certificate SANs are checked only if allowed names are set"
   private static let noSelfCalls = "the JSON gateway doesn't call the member over the network"
   private static let noTraces = "traces are not exported"
   private static let noDiscovery = "give the members with --initial-cluster or --discovery-srv"
@@ -90,14 +86,11 @@ public enum StoreFlagTable {
     "compact-hash-check-time": .withoutEffect(alwaysChecked),
     "downgrade-check-time": .withoutEffect("there is nothing to downgrade to"),
     "feature-gates": .withoutEffect(
-      "etcd's gated features are either always on or don't apply"),
+      "etcd's gated features are either always on or don't apply, except SetMemberLocalAddr"),
 
     // MARK: Network
     "socket-reuse-port": .always(false, "ports are not shared between processes"),
     "socket-reuse-address": .withoutEffect("addresses are always reused", isSwitch: true),
-    "cors": .only("*", "", because: "all origins are allowed; put a proxy in front to be stricter"),
-    "host-whitelist": .only(
-      "*", "", because: "any Host header is accepted; put a proxy in front to be stricter"),
     "enable-v2": .always(false, "the v2 API is not served"),
     "enable-v2v3": Flag(usual: "", treatment: .withoutEffect("the v2 API is not served")),
     "v2-deprecation": .withoutEffect("there is no v2 store"),
@@ -107,11 +100,8 @@ public enum StoreFlagTable {
     "proxy-dial-timeout": .withoutEffect("the v2 proxy is not served"),
     "proxy-write-timeout": .withoutEffect("the v2 proxy is not served"),
     "proxy-read-timeout": .withoutEffect("the v2 proxy is not served"),
-    "peer-skip-client-san-verification": Flag(
-      isSwitch: true, restricting: "false", treatment: .withoutEffect(noAddressCheck)),
-    "skip-client-san-verification": .withoutEffect(noAddressCheck, isSwitch: true),
+    "skip-client-san-verification": .withoutEffect("only the peer port checks callers' addresses", isSwitch: true),
     "client-cert-file": .withoutEffect(noSelfCalls), "client-key-file": .withoutEffect(noSelfCalls),
-    "set-member-localaddr": .always(false, "the system chooses the source address of peer connections"),
 
     // MARK: Discovery
     "discovery": .empty(noDiscovery), "discovery-proxy": .empty(noDiscovery),
@@ -150,9 +140,7 @@ public enum StoreFlagTable {
   public static func check(_ name: String, _ flag: Flag, value: String) throws -> String? {
     let value = flag.isSwitch ? try GoBool.parse(value, flag: name) : value
     switch flag.treatment {
-    case .withoutEffect(let reason):
-      guard value != flag.restricting else { throw UsageFailure("--\(name)=\(value) does not apply: \(reason)") }
-      return value == flag.usual ? nil : reason
+    case .withoutEffect(let reason): return value == flag.usual ? nil : reason
     case .only(let values, let reason):
       guard values.contains(value) else { throw UsageFailure("--\(name) does not apply: \(reason)") }
       return nil

@@ -10,7 +10,7 @@ public struct Endpoint: Sendable, Equatable {
   public var url: String
   var isTLS: Bool
   /// `localhost` for a unix socket.
-  var host: String
+  public internal(set) var host: String
   /// Zero for a unix socket, and where the system is to choose a port to listen on.
   var port: Int
   /// The file of a unix socket. As in etcd it is what stands between `unix://` and the end.

@@ -19,6 +19,8 @@ public struct StoreConfiguration: Sendable {
 
   public var name: String
   public var dataDirectory: String
+  /// Whether `--data-dir` chose the directory.
+  public var isDataDirectoryGiven: Bool = false
   /// `--wal-dir`, as it was given.
   public var logDirectory: String?
   public var listenClients: [Endpoint]

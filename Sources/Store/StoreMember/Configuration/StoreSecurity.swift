@@ -12,14 +12,18 @@ public struct StoreSecurity: Sendable {
   public var peers: TLSOptions = TLSOptions()
   /// `--client-cert-auth`: a client's certificate names its user.
   public var namesUsersByCertificate: Bool = false
+  /// `--set-member-localaddr`: a member with a peer certificate calls from the address that it advertises.
+  public var callsFromAdvertisedAddress: Bool = false
   public var selfSignedYears: Int = 1
   /// Empty where all clients are equal, as in etcd.
   public var protectedPrefixes: [[UInt8]] = []
   public var trustedUsers: Set<UInt32> = []
+  public var webAccess: WebAccess = WebAccess()
 
   public init() {
     // Proxies offer both protocols for any traffic, and gRPC needs HTTP/2. Everything else is served over either.
     clients.applicationProtocols = ["h2", "http/1.1"]
+    peers.checksCallerAddress = true
   }
 
   /// Checks that URLs that ask for TLS can have it.

@@ -40,6 +40,11 @@ struct HistoryAdvice {
       + "on instead, stop the other one, and run `\(reinstate.map(\.shellWord).joined(separator: " "))`"
   }
 
+  static let forgottenForceFlag: String =
+    "--force-new-cluster is still set, but has already done its work on this data. Using it again would split this "
+    + "member from its cluster, so nothing was changed. Remove the flag or ETCD_FORCE_NEW_CLUSTER, and start the member. "
+    + "If the other members are lost for good, stop it then, and start it once more with the flag"
+
   func copy(of member: NodeID, at url: String) -> String {
     "\(directory) is a copy of member \(member), which runs at \(url). To make a cluster of its own of the copy, start it "
       + "once with --force-new-cluster. To move the member here, stop the original first, and copy its directory again"

@@ -14,12 +14,21 @@ struct HistoryStart {
 
   let repair: SelfRepair
   let files: HistoryFiles
+  private let forceFlag: ForceFlagRecord
   private var configuration: StoreConfiguration { repair.configuration }
   private var log: Logger { repair.log }
 
   init(_ repair: SelfRepair) {
     self.repair = repair
     files = HistoryFiles(in: repair.configuration.dataDirectory, on: LinuxFileSystem())
+    forceFlag = ForceFlagRecord(directory: repair.configuration.dataDirectory, fileSystem: LinuxFileSystem())
+  }
+
+  /// Records a start without `--force-new-cluster`, even one that goes no further, so that the flag counts again.
+  func noteForceFlag() {
+    guard !configuration.forcesNewCluster else { return }
+    // A full disk must not keep a member from starting. The next forced start is then refused, which is safe.
+    try? forceFlag.turnOff()
   }
 
   /// Refuses the start of a member that has stood down. `--force-new-cluster` may still make a cluster of its data.
@@ -38,6 +47,10 @@ struct HistoryStart {
     var plan: HistoryStartPlan = try HistoryStartPlan(
       recovered, disk: disk, saved: saved, drawn: .random(in: 1 ... .max), ownPeerURLs: configuration.ownPeerURLs,
       isForced: configuration.forcesNewCluster, isOriginal: isOriginal)
+    if plan.step == .fork(.forceNewCluster) {
+      try refuseForgottenFlag(
+        plan, own: recovered.roster.members.first { $0.id == identity.member }, isOriginal: isOriginal)
+    }
     var history: ClusterHistory = plan.history
     let standing: MemberStanding = MemberStanding(identity, history: history)
     var step: HistoryStartPlan.Step = plan.step
@@ -59,10 +72,21 @@ struct HistoryStart {
         throw StartFailure("cannot prepare a copied log for an election", cause: error)
       }
     }
+    if configuration.forcesNewCluster {
+      do { try forceFlag.turnOn() } catch { throw StartFailure("cannot record --force-new-cluster", cause: error) }
+    }
     // A full disk must not keep a member from starting, and `HistoryKeeper` tries again.
     if history != saved { try? files.save(history, of: identity) }
     return plan.makeGuard(
       in: history, process: .random(in: 1 ... .max), electionTimeout: configuration.replica.electionTimeout)
+  }
+
+  /// Refuses a `--force-new-cluster` that is left from the last start, if there is a cluster to split from.
+  private func refuseForgottenFlag(_ plan: HistoryStartPlan, own: ClusterMember?, isOriginal: Bool) throws {
+    // A test copy has its original's record, and runs at another address.
+    let isTestCopy: Bool = !isOriginal && own?.formerURL(beside: configuration.ownPeerURLs) != nil
+    guard !isTestCopy, try forceFlag.isOn(), try !plan.peers.isEmpty || files.standDown() != nil else { return }
+    throw StartFailure(HistoryAdvice.forgottenForceFlag)
   }
 
   /// The log has the id too, and the peers have the rest, so damage to the file loses nothing.
@@ -83,6 +107,7 @@ struct HistoryStart {
     let (history, removed): (ClusterHistory, [ClusterMember])
     do {
       try OwnSnapshots.forget(in: configuration.dataDirectory)
+      try files.begin(.alone)
       (history, removed) = try plan.fork(
         &recovered, by: cause, id: .random(in: 1 ... .max), replacesParent: survivor == nil && cause != .copy,
         disk: disk)
@@ -125,7 +150,7 @@ struct HistoryStart {
         try repair.putAside(nil, as: .damaged, until: barrier)
         return true
       }
-      guard mustWait else { return false }
+      if !mustWait, await repair.areVotersRunning(among: peers) { return false }
       if .now >= nextWarning {
         nextWarning = .now + .seconds(30)
         let advice: String = await repair.advice(waitingFor: peers, withLogThrough: plan.lastIndex)

@@ -15,6 +15,13 @@ extension LocalClusterFixture {
       try Program(path: "/usr/bin/curl").run(["-si", "-d", range, "http://127.0.0.1:\(port)/v3/kv/range"]).output
     }
     #expect(try curl(port).contains("kvs"))
+    // A web page gets not even the keys that guests may read.
+    for (header, status) in [("Origin: https://page.test", "403"), ("Host: page.test", "421")] {
+      let answer = try Program(path: "/usr/bin/curl").run([
+        "-si", "-H", header, "-d", #"{"key":"YQ=="}"#, "http://127.0.0.1:\(port)/v3/kv/range",
+      ])
+      #expect(answer.output.hasPrefix("HTTP/1.1 \(status)"), "\(answer.output)")
+    }
 
     let read = "wget -O - --post-data '\(range)' http://127.0.0.1:\(port)/v3/kv/range 2>&1"
     try kubectl(

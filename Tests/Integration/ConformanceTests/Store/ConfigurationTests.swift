@@ -149,7 +149,7 @@ extension StoreConformance {
       #expect(lines.count == 1, "\(lines)")
       for name in [
         "--snapshot-catchup-entries", "--debug", "--log-output:", "--enable-v2", "--socket-reuse-address",
-        "--peer-skip-client-san-verification", "\"name\"", "'---'", "--watch-progress-notify-interval=10000000ns",
+        "\"name\"", "'---'", "--watch-progress-notify-interval=10000000ns",
       ] { #expect(lines.first?.contains(name) == true, "\(name): \(lines)") }
 
       // Null is no folder, in whatever spelling.
@@ -203,7 +203,7 @@ extension StoreConformance {
     @Test(arguments: [
       ("- a\n- b\n", "a mapping"), ("name: [", "is not YAML"), ("name: {a: b}\n", "a value"),
       ("discovery-password: sesame: x\n", "YAML: line 1, column 27: mapping values are not allowed in this context\n"),
-      ("no-such-flag: 1\n", "no-such-flag"), ("cors: https://a.example\n", "--cors does not apply"),
+      ("no-such-flag: 1\n", "no-such-flag"), ("proxy: readonly\n", "--proxy does not apply"),
       ("strict-reconfig-check: no\nmax-learners: 0\n", "--max-learners must be"),
       (
         "client-transport-security: {allowed-hostname: a.example}\n",

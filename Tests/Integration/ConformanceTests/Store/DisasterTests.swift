@@ -104,6 +104,18 @@ extension StoreConformance {
       let peer = "http://127.0.0.1:\(try Loopback.freePort())"
       #expect(try left(["member", "add", "new", "--peer-urls=\(peer)"]).contains("added to cluster"))
       #expect(try left(["put", "last", "1"]) == "OK\n")
+      // A flag that was left in place is now refused, and counts again after a start without it.
+      #expect(cluster.stop(0) == 0)
+      try cluster.start(0, flags: ["--force-new-cluster"])
+      #expect(waitUntil(seconds: 20) { cluster.members[0].process?.isRunning == false })
+      #expect(
+        cluster.members[0].process?.status == 1 && cluster.log(of: 0).contains("--force-new-cluster is still set"))
+      for (flags, count) in [([], 2), (["--force-new-cluster"], 1)] {
+        cluster.kill(0)
+        try cluster.start(0, flags: flags)
+        #expect(waitUntil(seconds: 20) { isHealthy(cluster.members[0].clientPort) }, "\(cluster.log(of: 0))")
+        #expect(try memberIDs(left).count == count)
+      }
     }
 
     @Test("The log may lie in a folder of its own, which is remembered")

@@ -38,6 +38,7 @@ extension StoreConformance {
       ],
       "TLSTests.peerCertificates": [
         "peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-client-cert-auth", "peer-cert-allowed-cn",
+        "peer-skip-client-san-verification",
       ],
       "TLSTests.versionsAndCiphers": ["cipher-suites", "tls-min-version", "tls-max-version"],
     ]

@@ -302,6 +302,26 @@ extension StoreConformance {
       _ = try connect("Kim")
       _ = waitUntil(seconds: 2) { cluster.log(of: 0).contains("common name Kim") }
       #expect(cluster.log(of: 0).contains("the certificate's common name Kim is not allowed"))
+
+      // A certificate with an allowed name must also fit its caller's address.
+      func isServed(hosts: String) throws -> Bool {
+        try certificates.issue("Kim", by: "ca", hosts: hosts)
+        return try Program(path: "/usr/bin/curl").run([
+          "-s", "--cacert", certificates.path("ca.crt"), "--cert", certificates.path("Kim.crt"), "--key",
+          certificates.path("Kim.key"), "https://127.0.0.1:\(port)/version",
+        ]).output.contains("etcdserver")
+      }
+      func restart(_ flags: String...) throws {
+        cluster.kill(0)
+        try cluster.start(0, flags: ["--peer-cert-allowed-cn=member,Kim"] + flags)
+        try cluster.waitUntilHealthy()
+      }
+      try restart()
+      #expect(try isServed(hosts: "DNS:localhost"))
+      #expect(try !isServed(hosts: "IP:192.0.2.7"))
+      #expect(waitUntil(seconds: 5) { cluster.log(of: 0).contains("for 192.0.2.7, but the caller is at 127.0.0.1") })
+      try restart("--peer-skip-client-san-verification")
+      #expect(try isServed(hosts: "IP:192.0.2.7"))
     }
 
     @Test(
