@@ -2,6 +2,7 @@
 
 import signal
 import socket
+import struct
 from ipaddress import ip_network
 
 import images
@@ -86,7 +87,8 @@ class Policies(PodCase):
         for host in self.cluster.hosts:
             self.assertEqual(ask(host.address, shop.HTTP), ["back"])
             block = self.first.api.get("Node", host.name)["spec"]["podCIDR"]
-            self.assertIn(f"{ip_network(block)[-1]}:", self.in_pod("b", "busybox netstat -tnW"))
+            source = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("=I", ip_network(block)[-1].packed))
+            self.assertIn(f"{source}:", self.in_pod("b", "cat /proc/net/tcp /proc/net/tcp6"), f"no client in {block}")
         self.assertFalse(self.gets_answer(self.first.address, NODE_PORT), "a node port passes as the Ingress")
 
     def check_forged_sources(self):
