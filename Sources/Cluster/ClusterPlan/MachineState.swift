@@ -71,6 +71,11 @@ public struct MachineState: Codable, Equatable, Sendable {
   public var store: Store?
   /// The URL by which this machine joined as a node alone; nil on a control-plane machine.
   public var workerOf: String?
+  /// The public half of the token in a worker's latest join command. That command may run at every boot, and must not
+  /// bring a removed worker back.
+  public var joinTokenID: String?
+  /// The same as ``Store/wasRemoved``, for a worker.
+  public var workerWasRemoved: Bool?
   /// Set while the machine has the cluster's keys but no member: it must not found a store with them.
   public var isJoining: Bool?
   /// Where other machines reach this one's API server and store member, for `martlet token create`.
@@ -94,6 +99,15 @@ public struct MachineState: Codable, Equatable, Sendable {
     var left: MachineState = MachineState()
     left.firstNode = firstNode
     return left
+  }
+
+  /// Whether the last stop was caused by the machine's removal.
+  public var wasRemoved: Bool {
+    get { store?.wasRemoved == true || workerWasRemoved == true }
+    set {
+      store?.wasRemoved = newValue ? true : nil
+      workerWasRemoved = newValue && workerOf != nil ? true : nil
+    }
   }
 
   /// Whether the machine depends on others.

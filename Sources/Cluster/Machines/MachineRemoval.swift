@@ -1,6 +1,6 @@
 import ClusterPlan
+import ClusterSettings
 import Diagnostics
-import HTTP1Client
 import KubeAPI
 import KubeClient
 import Linux
@@ -52,10 +52,11 @@ public struct MachineRemoval {
     if !others.isEmpty { credentials?.servers = others }
     try await follow(plan, stop: stop)
     say("this machine has left its cluster; its volumes and images are in \(directory)")
+    if state.workerOf == nil { say("this machine has held the cluster's keys. \(Self.rotationAdvice)") }
     if let credentials, let api = try? APIClient(credentials, userAgent: "martlet-leave") { await handOver(api) }
     guard let name = state.firstNode?.name else { return }
     guard let credentials else {
-      return say("to delete its Node, \(Self.advice(toRemove: name))")
+      return say("to delete its Node and revoke its certificate, \(Self.advice(toRemove: name))")
     }
     // The API server lets a node delete its own Node only with this User-Agent.
     let api: APIClient = try APIClient(credentials, userAgent: "martlet-leave")
@@ -70,6 +71,9 @@ public struct MachineRemoval {
       say("warning: \(failure); \(Self.advice(toRemove: name))")
     }
   }
+
+  private static let rotationAdvice: String =
+    "Copies of them stay valid until you run 'martlet certificate rotate-ca' on a control-plane machine"
 
   private static func advice(toRemove name: String) -> String {
     "run on a control-plane machine: martlet remove \(name)"
@@ -114,19 +118,26 @@ public struct MachineRemoval {
     }
   }
 
-  /// Removes another machine's store member and Node.
+  /// Removes another machine's store member and Node, and revokes a worker's certificate.
   ///
-  /// - Parameter warn: runs before a machine that is in service is removed, with a sentence about the consequences.
-  public func remove(_ name: String, by api: APIClient, warn: ((String) async throws -> Void)?) async throws {
+  /// - Parameter confirm: runs before a machine that is in service is removed, with a sentence about the consequences.
+  public func remove(_ name: String, as administrator: Kubeconfig, confirm: ((String) throws -> Void)?) async throws {
+    let api: APIClient = try APIClient(administrator, userAgent: RevokedWorkers.userAgent)
     let node: Value? = try await readNode(name, by: api)
     let addresses: [String]? = node?["status"]["addresses"].elements.compactMap { $0["address"].string }
     let store = try StoreMembership(endpoints: DataDirectory.storeEndpoints(directory))
     let member: MemberList.Member? =
       state.storeURL == nil ? nil : try await member(of: name, addresses: addresses, in: store.list(), by: api)
-    guard member != nil || node != nil else { throw StartFailure("the cluster has no machine named \(name)") }
-    if let warn, let warning = await Self.warning(aboutRemoving: name, node: node, member: member) {
-      try await warn(warning)
+    guard member != nil || node != nil else {
+      // After `kubectl delete node`, nothing shows that a worker had this name.
+      _ = try? await api.delete(.nodes, name: name, uid: "none")
+      let isRevoked: Bool = await Self.isRevoked(name, by: api) == true
+      throw StartFailure(
+        "the cluster has no machine named \(name)"
+          + (isRevoked ? ". If a worker had that name, its certificate is revoked" : ""))
     }
+    let activity: MachineActivity = MachineActivity(name: name, node: node.map(NodeView.init), member: member, api: api)
+    if let confirm, let warning = await activity.warning() { try confirm(warning) }
     if let id = member?.id {
       try await store.converge(to: "remove the member", from: directory) {
         $0.members.map(\.id).contains(id) ? .remove(id) : nil
@@ -134,6 +145,24 @@ public struct MachineRemoval {
       say("removed the store member of \(name)")
     }
     if let node { try await deleteNode(name, uid: NodeView(node).uid, by: api) }
+    if member != nil || node.map(NodeView.init)?.labels.has(NodeView.controlPlaneLabel) == true {
+      return say("\(name) has held the cluster's keys. \(Self.rotationAdvice)")
+    }
+    guard await Self.isRevoked(name, by: api) != false else {
+      return say(
+        "warning: the certificate of \(name) stays valid, because the API server runs an earlier release. Repeat this "
+          + "command after the upgrade")
+    }
+    say("revoked the certificate of \(name)")
+  }
+
+  /// - Returns: nil if the record can't be read.
+  private static func isRevoked(_ name: String, by api: APIClient) async -> Bool? {
+    do {
+      let record: Value? = try await api.find(
+        .configMaps, namespace: RevokedWorkers.namespace, name: RevokedWorkers.name)
+      return record?["data"].has(name) == true
+    } catch { return nil }
   }
 
   /// - Returns: nil if there is no such Node. A control-plane machine may have none.
@@ -145,22 +174,6 @@ public struct MachineRemoval {
     } catch { throw StartFailure("cannot read node \(name)", cause: error) }
   }
 
-  /// - Returns: nil for a machine that is dead or drained, because removing such a machine is the usual case.
-  private static func warning(aboutRemoving name: String, node: Value?, member: MemberList.Member?) async -> String? {
-    guard let node else {
-      guard let member, await isRunning(member) else { return nil }
-      return "The store member of \(name) is running. Removing it stops that machine."
-    }
-    guard NodeView(node).isReady, !NodeView(node).isUnschedulable else { return nil }
-    let losses: String = member == nil ? "its Node and its pods" : "its store member, its Node and its pods"
-    return "Node \(name) is Ready, and has not been drained. Removing it deletes \(losses)."
-  }
-
-  private static func isRunning(_ member: MemberList.Member) async -> Bool {
-    guard let port = member.peerPort else { return false }
-    return await HTTPProbe.isListening(host: member.host, port: port)
-  }
-
   /// - Parameter addresses: those of the machine's Node; nil if it has none.
   private func member(
     of name: String, addresses: [String]?, in list: MemberList, by api: APIClient
@@ -170,7 +183,7 @@ public struct MachineRemoval {
     guard let founder = await FounderName.read(by: api) else { return found }
     if founder.node == name { return found ?? list.members.first { $0.id == founder.member && $0 != list.own } }
     // A machine named like the first machine's member may just have been removed, and the command be repeated.
-    if let found, found.id == founder.member, found.name == name, addresses == nil, await Self.isRunning(found) {
+    if let found, found.id == founder.member, found.name == name, addresses == nil, await found.isRunning() {
       throw StartFailure(
         "the cluster has no machine named \(name). The store member \(name) is that of \(founder.node), and is running")
     }
@@ -186,7 +199,7 @@ public struct MachineRemoval {
       do {
         try await api.delete(.nodes, name: name, uid: uid)
         break
-      } catch let error as StatusError where error.isObjectOutdated {
+      } catch let error as StatusError where error.isObjectOutdated || error.isWorkerRemoval {
         // An earlier attempt may have deleted the Node, and its answer may have been lost.
         guard attempt == 1 else { break }
         return say("node \(name) had already been deleted")

@@ -14,6 +14,7 @@ struct APIServerSurvey: Sendable {
 
   let api: APIClient
   let shape: ClusterShape
+  var refusals: RemovalWatch.Refusals?
 
   /// The endpoints are read when a watch reports a change, and every `interval` while there is no watch. The watch's
   /// own copy is not used, since it may be of a server that this machine has left.
@@ -52,10 +53,14 @@ struct APIServerSurvey: Sendable {
   /// - Returns: false if the endpoints couldn't be read or written.
   @discardableResult
   func note() async -> Bool {
-    guard
-      let slice = try? await api.get(.endpointSlices, namespace: "default", name: "kubernetes", resourceVersion: "0"),
-      let port = slice["ports"][0]["port"].int
-    else { return false }
+    let slice: Value
+    do {
+      slice = try await api.get(.endpointSlices, namespace: "default", name: "kubernetes", resourceVersion: "0")
+    } catch {
+      refusals?.note(error)
+      return false
+    }
+    guard let port = slice["ports"][0]["port"].int else { return false }
     let own = shape.isWorker ? [] : (MachineNetwork.addresses + shape.options.externalAddresses).map(\.description)
     let others = slice["endpoints"].elements.flatMap { $0["addresses"].strings }.filter { !own.contains($0) }
     // On a single machine, the only endpoint may be its own former address. Don't record that as another machine.

@@ -34,9 +34,11 @@ struct LocalCluster {
   private let api: APIAccess
   private let store: StoreMembers
   private let keys: KeyOrders
+  private let admission: AdmissionFiles
   private let loops: ControlLoops
   private let history: HistoryWatch
   private let virtualAddress: VirtualAddress
+  private let refusals: RemovalWatch.Refusals = RemovalWatch.Refusals()
 
   var state: MachineState { store.state }
 
@@ -48,9 +50,13 @@ struct LocalCluster {
     if shape.sharesStore || shape.isWorker { processes.idleTimeout = nil }
     processes.obstacles = { await shape.obstacles() }
     history = try HistoryWatch(shape: shape)
-    processes.interruption = history.check
+    processes.interruption = { [history, refusals] in
+      try history.check()
+      try refusals.check()
+    }
     api = APIAccess(shape)
     keys = KeyOrders(shape: shape)
+    admission = AdmissionFiles(shape: shape, processes: processes)
     loops = ControlLoops(shape: shape, processes: processes, access: api)
     virtualAddress = VirtualAddress(shape: shape, processes: processes, access: api)
     store = StoreMembers(shape: shape, processes: processes)
@@ -67,12 +73,14 @@ struct LocalCluster {
       parts.append(store)
       parts.append(keys)
       parts.append(RestoredStore(shape: shape, processes: processes, watch: history))
-      parts.append(APIServers(shape: shape, processes: processes, access: api))
+      parts.append(admission)
+      parts.append(APIServers(shape: shape, processes: processes, access: api, admission: admission))
       parts.append(RehearsalFence(processes: processes, access: api, watch: history))
       parts.append(SecretsKey(shape: shape))
       parts.append(loops)
     }
-    parts.append(NodeIdentity(shape: shape, processes: processes, access: api))
+    parts.append(RemovalWatch(shape: shape, access: api, refusals: refusals))
+    parts.append(NodeIdentity(shape: shape, processes: processes, access: api, refusals: refusals))
     parts.append(IngressSockets(shape: shape))
     if !shape.nodes.isEmpty { parts.append(Nodes(shape: shape, processes: processes, access: api, networks: networks)) }
     return parts
@@ -146,7 +154,7 @@ struct LocalCluster {
     var address = AddressPlan(using: shape.address, isFixed: isFixed, among: MachineNetwork.survey(for: state))
     // In a task of its own: an API server that doesn't answer must not delay a restart.
     let change: NetworkChange = NetworkChange()
-    let servers = APIServerSurvey(api: try api.client(), shape: shape).start(every: Limits.survey) {
+    let servers = APIServerSurvey(api: try api.client(), shape: shape, refusals: refusals).start(every: Limits.survey) {
       [shape] published in
       let network: ClusterNetwork = shape.withOwnFlags(published)
       change.found.withLock {
@@ -158,6 +166,7 @@ struct LocalCluster {
     signals.onRaise(wakeups.wake)
     while !signals.isRaised {
       try history.check()
+      if refusals.isRemoved { return .removed }
       do { try processes.revive() } catch { return .removed }
       if .now >= nextSurvey {
         let own = MachineNetwork.addresses
@@ -175,8 +184,10 @@ struct LocalCluster {
         await store.noteMembers()
         if state.hasPeers { try loops.notePeers() }
         try await keys.follow()
+        let turn: Duration = Limits.turn * (state.store?.peers.count { $0 < shape.storeURL ?? "" } ?? 0)
+        try await admission.follow(turn: turn)
         if let (network, since) = change.found.withLock({ $0 }), network.ranges == shape.network.ranges,
-          .now - since >= Limits.turn * (state.store?.peers.count { $0 < shape.storeURL ?? "" } ?? 0)
+          .now - since >= turn
         {
           try shape.adopt(network)
         }

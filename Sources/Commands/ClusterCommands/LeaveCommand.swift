@@ -11,7 +11,8 @@ struct LeaveCommand: AsyncParsableCommand {
     discussion: """
       First move the machine's pods away with: kubectl drain NAME --ignore-daemonsets. The machine's store member, \
       node, keys and certificates are deleted; its volumes, images and snapshots are kept. The machine can then join a \
-      cluster again.
+      cluster again. A worker's certificate is revoked. Copies of a control-plane machine's keys stay valid until \
+      'martlet certificate rotate-ca'.
       """)
 
   @Option(help: ArgumentHelp(DataDirectory.help))

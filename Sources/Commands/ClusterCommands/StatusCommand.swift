@@ -41,7 +41,7 @@ struct StatusCommand: AsyncParsableCommand {
     do { status = try await ask(found, orElse: ownServer(beside: found)) } catch {
       var headlines: [String] = [Self.reason(for: error)]
       if let directory = try? cluster.findAdministrator().directory {
-        if (try? MachineState(directory: directory))?.store?.wasRemoved == true {
+        if (try? MachineState(directory: directory))?.wasRemoved == true {
           headlines.insert("This machine was removed from the cluster. \(MachineRemoved.hint)", at: 0)
         } else {
           headlines += await Self.headlines(ofStoreIn: directory)

@@ -336,7 +336,7 @@ class Operator(Day):
         self.note(f"  {(server := self.pick(servers))} removes {name}")
         if host.standing is Standing.MEMBER:
             host.standing = Standing.REMOVED
-        self.must(server, "remove", name)
+        self.must(server, "remove", name, "--yes")
 
     def replace_empty_cluster(self, host: DayHost) -> None:
         """Takes a machine that has founded a cluster on its wiped disk, or tried to, back into production."""

@@ -1,5 +1,6 @@
-import PKI
+import ClusterSettings
 import KubeAPI
+import PKI
 import Testing
 
 @testable import Controllers
@@ -29,6 +30,31 @@ struct CertificatePlanTests {
 
   private func isApproved(_ request: Value) -> Bool {
     if case .approve = decide(request) { true } else { false }
+  }
+
+  @Test("a removed worker's name gets certificates that start after the revoked ones, by any clock")
+  func afterRemoval() throws {
+    var joining = try request("system:node:w", by: "system:bootstrap:abcdef")
+    let wish = try SigningRequest(pem: CertificatePlan.text(joining))
+    var revoked = RevokedWorkers()
+    func start(at now: Int64) -> Int64? {
+      let signing = CertificatePlan.signing(joining, for: wish, now: .init(secondsSinceEpoch: now), revoked: revoked)
+      guard case .at(let time) = signing else { return nil }
+      return time.secondsSinceEpoch - 300
+    }
+    #expect(start(at: 10_000) == 9_700)
+    // The machine is removed again in the second in which it has joined.
+    var last: Int64 = 9_700
+    for _ in 0..<2 {
+      revoked.revoke("w", usual: 9_700)
+      #expect(revoked.contains("w", start: last) && !revoked.contains("other", start: last))
+      last = try #require(start(at: 10_000))
+      #expect(!revoked.contains("w", start: last) && start(at: 9_900) == last)
+    }
+    #expect(start(at: 20_000) == 19_700)
+    #expect(start(at: 9_000) == nil, "the certificate would not be valid yet")
+    joining["spec"]["extra"][RevokedWorkers.startKey] = ["9700"]
+    #expect(start(at: 20_000) == nil, "a renewal from before the removal")
   }
 
   @Test("a bootstrap token makes a new node, never one that lives")

@@ -131,7 +131,7 @@ struct NodeFacts {
     var found: [Finding] = unregistered.map {
       .failure(
         "NodeNotRegistered", "node \($0) runs on this machine, but the cluster has no Node of that name",
-        remedy: "if the machine was removed by mistake, restart Martlet on it; otherwise run 'martlet leave' on it")
+        remedy: "if the Node was deleted by mistake, restart Martlet on it; otherwise run 'martlet leave' on it")
     }
     found += obstacles + reports.findings(of: .nodes)
     for node in nodes {

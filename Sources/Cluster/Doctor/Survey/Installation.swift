@@ -75,7 +75,7 @@ struct Installation: Sendable {
           remedy: "the 'store' check reports only this member's repairs; for its health, run "
             + "'martlet ctl endpoint health'")
       }
-      if (try? MachineState(directory: directory))?.store?.wasRemoved == true {
+      if (try? MachineState(directory: directory))?.wasRemoved == true {
         throw Finding.skipped(
           "NotStarted", "Martlet has stopped, because this machine was removed from the cluster",
           remedy: "to add the machine again, run 'martlet leave' and then a new join command")

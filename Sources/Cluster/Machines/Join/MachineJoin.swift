@@ -22,6 +22,8 @@ public struct MachineJoin: Sendable {
   /// How long a node waits for its certificate where its name may be taken. Controllers take 15 s to replace a leader.
   private static let approvalPatience = Duration.seconds(20)
   private static let slowSignerTimeout: Duration = .seconds(300)
+  /// A worker that has joined before must start while the servers are down, too.
+  private static let answerTimeout: Duration = .seconds(5)
 
   /// By this name a server refuses a build that is too old for the cluster's version.
   private static let userAgent: String = "martlet-join/\(KubernetesVersion.newest)"
@@ -152,7 +154,28 @@ public struct MachineJoin: Sendable {
       // Save the network before getting the certificate: once that exists, a repeated join skips this block.
       try MachineState.update(in: directory) { $0.network = state.network }
     }
+    if let tokenID: String = request.token.map({ String($0.prefix(6)) }), tokenID != state.joinTokenID {
+      let isRevoked: Bool? = await isRevoked(name, in: nodeDirectory)
+      if isRevoked == true { try await join.replaceClientCertificate() }
+      // Without an answer, the same command must be able to try again.
+      if isRevoked != nil || state.joinTokenID == nil { state.joinTokenID = tokenID }
+    }
     _ = try await join.run()
+    let tokenID: String? = state.joinTokenID
+    try MachineState.update(in: directory) { $0.joinTokenID = tokenID }
+  }
+
+  /// Whether the cluster has revoked the node's certificate; nil if the server of the join command doesn't say.
+  private func isRevoked(_ name: String, in nodeDirectory: String) async -> Bool? {
+    guard var kubeconfig = try? Kubeconfig(path: nodeDirectory + "/node.kubeconfig") else { return false }
+    kubeconfig.servers = [request.server]
+    do {
+      let client: APIClient = try APIClient(kubeconfig, userAgent: Self.userAgent)
+      return try await within(Self.answerTimeout) {
+        _ = try await client.find(.nodes, name: name)
+        return false
+      }
+    } catch { return error.isWorkerRemoval ? true : nil }
   }
 
   private static func hash(_ authority: String) -> String? { try? CertificateText.publicKeyHash(authority) }

@@ -16,12 +16,14 @@ struct NodeIdentity: Part {
   let shape: ClusterShape
   let processes: ProcessTable
   let access: APIAccess
+  let refusals: RemovalWatch.Refusals
 
   func start() async throws {
     // `MemberIdentity` has covered a machine with a member of the store.
     guard shape.members.isEmpty, let node = shape.nodes.first, node.slot == nil else { return }
     var original: String??
-    do { original = .some(try await findOriginal(of: node)) } catch {}
+    do { original = .some(try await findOriginal(of: node)) } catch { refusals.note(error) }
+    try refusals.check()
     // A machine at its former address runs its pods without the API, too.
     if original == nil, shape.state.hasMoved == true {
       try await processes.wait("the API's answer", "for the move to \(shape.address)") {

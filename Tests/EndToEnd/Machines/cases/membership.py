@@ -1,11 +1,13 @@
 """Three machines of the control plane and a worker; then fewer."""
 
+import json
 import signal
 
 from api import manifest
 from cluster import CLUSTER_READY, HEALTHY, NODE_READY, Host
+from harness import Failure
 
-from .case import NAMESPACE, Case, ask, run_back, traces
+from .case import NAMESPACE, Case, ask, quick, run_back, traces
 
 
 class Membership(Case):
@@ -111,14 +113,54 @@ class NamesOfMembers(Case):
         a.wait_for_verdict(f"The store has no leader, and no answer from m2 at {m2.address}")
 
 
-class LeavingAfterRemoval(Case):
-    def test_a_removed_worker_says_that_its_node_is_gone(self) -> None:
+class RemovedWorker(Case):
+    def test_it_stops_and_returns_only_by_a_new_join_command(self) -> None:
         first, worker = self.cluster.found(self.cluster.install("a")), self.cluster.install("w")
-        self.cluster.join_worker(worker)
-        self.assertIn("deleted node w", first.martlet("remove", "w", "--data-dir", first.data).output)
-        findings = worker.martlet("doctor", "nodes", "--json", "--data-dir", worker.data, check=False).output
-        self.assertIn("NodeNotRegistered", findings)
+        command = first.join_command()
+        running = worker.launch(command)
+        running.wait_for_text(NODE_READY)
+        run_back(first.api, "stale", "w", 30081)
+        self.assertIn("--yes", first.martlet("remove", "w", "--data-dir", first.data, check=False).errors)
+        self.assertIn("revoked the certificate of w", first.martlet("remove", "w", "--yes", "--data-dir", first.data).output)
+        running.wait_for_text("this machine was removed from the cluster")
+        running.wait()
+        self.assertEqual(worker.containers(), set())
+        self.assertIn("machine was removed", worker.martlet("doctor", "--data-dir", worker.data, check=False).output)
+        for start in command, ["martlet", "up"]:
+            refused = worker.launch(start)
+            refused.wait_for_text("this machine was removed from the cluster")
+            refused.wait()
+        worker.launch(first.join_command()).wait_for_text(NODE_READY)
+        first.martlet("remove", "w", "--yes", "--data-dir", first.data)
         self.assertIn("node w had already been deleted", worker.martlet("leave", "--data-dir", worker.data).output)
+
+
+class OnlyServer(Case):
+    """What must hold when a cluster of one server gets another."""
+
+    @quick
+    def test_its_copy_joins_after_a_refusal_and_gets_the_admission_file(self) -> None:
+        a, copy = (self.cluster.install(name) for name in ("a", "copy"))
+        rules = a.machine.disk / "admission.yaml"
+        security = {"apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration",
+                    "defaults": {"enforce": "restricted"}}
+        rules.write_text(json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration",
+                                     "plugins": [{"name": "PodSecurity", "configuration": security}]}))
+        flags = "--no-node", f"--extra-config=apiserver.admission-control-config-file={rules}"
+        a.up(*flags)
+        a.stop(signal.SIGTERM)
+        copy.machine.run(["cp", "-a", a.data, copy.data])
+        a.up(*flags)
+        rules.unlink()
+        join = [*a.join_command("--control-plane"), "--no-node"]
+        refused = copy.launch(join)
+        refused.wait_for_text(f"the same data directory as the one at {a.address}")
+        refused.wait()
+        copy.martlet("leave", "--local", "--data-dir", copy.data)
+        copy.launch(join).wait_for_text(CLUSTER_READY)
+        self.assertEqual(len(a.store_members()), 2)
+        with self.assertRaisesRegex(Failure, "violates PodSecurity"):
+            copy.kubectl("run", "plain", "--image=none")
 
 
 class StatusAfterRemoval(Case):
@@ -127,7 +169,7 @@ class StatusAfterRemoval(Case):
         a.up("--no-node")
         joined = b.launch([*a.join_command("--control-plane"), "--no-node"])
         joined.wait_for_text(CLUSTER_READY)
-        a.martlet("remove", "b", "--yes", "--data-dir", a.data)
+        self.assertIn("rotate-ca", a.martlet("remove", "b", "--yes", "--data-dir", a.data).output)
         joined.wait_for_text("this machine was removed from the cluster")
         for command in "status", "doctor":
             self.assertIn("machine was removed", b.martlet(command, "--data-dir", b.data, check=False).output)
@@ -141,7 +183,7 @@ class RemovalByMistake(Case):
         members = [member["name"] for member in a.store_members()]
         self.assertIn("b", members)
         # `script` gives the command a terminal, and passes the interruption on as a key press.
-        typist = "(timeout 30 sh -c 'until grep -qs Ctrl-C screen; do sleep 0.1; done' && printf '\\003')"
+        typist = "(timeout 30 sh -c 'until grep -qs undone screen; do sleep 0.1; done' && printf '\\003')"
         outcome = a.machine.run(["sh", "-c", f"{typist} | script -qfec 'martlet remove b --data-dir {a.data}' screen"], check=False)
         self.assertIn("The store member of b is running", outcome.output)
         self.assertEqual(outcome.status, 128 + signal.SIGINT)

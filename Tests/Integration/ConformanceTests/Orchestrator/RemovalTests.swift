@@ -4,38 +4,48 @@ import Testing
 
 @Suite(.needs("cluster", "script"))
 struct RemovalTests {
-  @Test("On a terminal, martlet remove warns and waits before it removes a node that is in service")
-  func warning() throws {
+  @Test("martlet remove asks, or needs --yes, before it removes a node that is in service")
+  func confirmation() throws {
     let cluster = try LocalClusterFixture()
     defer { cluster.stop() }
     let martlet = try #require(Peers.martlet)
-    for name in ["healthy", "forced", "drained", "dead", "scripted"] {
+    for name in ["healthy", "forced", "cordoned", "drained", "dead"] {
       try cluster.apply(
         """
         apiVersion: v1
         kind: Node
         metadata: {name: \(name)}
-        spec: {unschedulable: \(name == "drained")}
+        spec: {unschedulable: \(name == "drained" || name == "cordoned")}
         status: {conditions: [{type: Ready, status: "\(name == "dead" ? "Unknown" : "True")"}]}
         """)
     }
-    let terminal = Program(path: "/usr/bin/script")
-    func removal(_ words: String) -> [String] {
-      ["-qec", "'\(martlet.path)' remove \(words) --data-dir '\(cluster.directory)'", "/dev/null"]
+    try cluster.apply(
+      """
+      apiVersion: v1
+      kind: Pod
+      metadata: {name: left, namespace: default}
+      spec: {nodeName: cordoned, containers: [{name: c, image: none}]}
+      """)
+    func remove(_ words: String...) throws -> Program.Outcome {
+      try martlet.run(["remove"] + words + ["--data-dir", cluster.directory])
+    }
+    func remove(_ name: String, typing answer: String) throws -> Program.Outcome {
+      let command = "'\(martlet.path)' remove \(name) --data-dir '\(cluster.directory)'"
+      return try Program(path: "/usr/bin/script").run(["-qec", command, "/dev/null"], input: answer + "\n")
     }
 
-    // Nobody answers, as in a script that somebody has started from a terminal.
-    let waiting = try terminal.start(removal("healthy"))
-    try #require(waitUntil(seconds: 30) { waiting.output.contains("press Ctrl-C to cancel") })
-    #expect(waiting.output.contains("Node healthy is Ready, and has not been drained"))
+    for name in ["healthy", "cordoned"] {
+      let refusal = try remove(name)
+      #expect(refusal.status == 1 && refusal.errors.contains("--yes"), "\(name)")
+    }
+    let declined = try remove("healthy", typing: "no")
+    #expect(declined.status == 1 && declined.output.contains("Node healthy still answers, and has not been drained"))
     #expect(try cluster.kubectl("get", "nodes", "-o", "name").contains("node/healthy"))
 
-    for words in ["forced --yes", "drained", "dead"] {
-      let outcome = try terminal.run(removal(words))
-      #expect(outcome.status == 0 && !outcome.output.contains("Ctrl-C"), "\(words)")
+    for outcome in try [remove("healthy", typing: "yes"), remove("forced", "--yes"), remove("drained"), remove("dead")]
+    {
+      #expect(outcome.status == 0 && outcome.output.contains("revoked the certificate"), "\(outcome)")
     }
-    #expect(waiting.waitUntilExit(seconds: 60) && waiting.status == 0)
-    try martlet.setUp(["remove", "scripted", "--data-dir", cluster.directory])
-    #expect(try cluster.kubectl("get", "nodes", "-o", "name") == "node/test-node\n")
+    #expect(try cluster.kubectl("get", "nodes", "-o", "name") == "node/cordoned\nnode/test-node\n")
   }
 }

@@ -1,3 +1,4 @@
+import ClusterSettings
 import Foundation
 import HostEnvironment
 import KubeAPI
@@ -51,22 +52,31 @@ struct CertificateController: Sendable {
       context.informer(.nodes).get(name: node).map { NodeView($0).isReady } ?? false
     }
     var updated = request
+    func fail(_ message: String) async throws {
+      updated["status"]["conditions"].append(condition("Failed", reason: "SignerValidationFailure", message))
+      try await write(updated, to: "status", context)
+    }
     switch plan {
     case .leave: return
     case .approve(let message):
       updated["status"]["conditions"].append(
         condition("Approved", reason: "AutoApproved", message))
       try await write(updated, to: "approval", context)
-    case .fail(let message):
-      updated["status"]["conditions"].append(
-        condition("Failed", reason: "SignerValidationFailure", message))
-      try await write(updated, to: "status", context)
+    case .fail(let message): try await fail(message)
     case .sign:
       guard let authority = context.authority else { return }
       let wish = try SigningRequest(pem: CertificatePlan.text(request))
       let asked = request["spec"]["expirationSeconds"].integer.map(TimeInterval.init)
+      // The clock is read first, so that a revocation which the next request misses covers this certificate.
+      var time: Timestamp = .now
+      if request["spec"]["signerName"].string == CertificatePlan.nodeClientSigner {
+        switch CertificatePlan.signing(request, for: wish, now: time, revoked: try await revokedWorkers(context)) {
+        case .refused(let message): return try await fail(message)
+        case .at(let moved): time = moved
+        }
+      }
       var certificate = try wish.certificate(
-        by: authority, usages: Set(request["spec"]["usages"].strings), now: Timestamp.now.date,
+        by: authority, usages: Set(request["spec"]["usages"].strings), now: time.date,
         validity: min(asked ?? Limits.validity, Limits.validity))
       if request["spec"]["signerName"].string == CertificatePlan.nodeServingSigner {
         let node = String(wish.commonName.dropFirst(CertificatePlan.nodePrefix.count))
@@ -76,6 +86,14 @@ struct CertificateController: Sendable {
       updated["status"]["certificate"] = Value(Base64.encode(text.utf8))
       try await write(updated, to: "status", context)
     }
+  }
+
+  private static func revokedWorkers(_ context: ControllerContext) async throws -> RevokedWorkers {
+    let record: Value? = try await context.ownClient.find(
+      .configMaps, namespace: RevokedWorkers.namespace, name: RevokedWorkers.name)
+    var data: [String: String] = [:]
+    for member in record?["data"].members ?? [] { data[member.key] = member.value.string }
+    return RevokedWorkers(data: data)
   }
 
   /// Kubernetes' role for this controller's account lacks Martlet's own signer, so the manager's user stands in for it.

@@ -1,5 +1,6 @@
-import PKI
+import ClusterSettings
 import KubeAPI
+import PKI
 
 /// What becomes of a request for a certificate.
 ///
@@ -69,6 +70,31 @@ enum CertificatePlan: Equatable {
     guard signer == nodeClientSigner, !isLiving(node), groups.contains("system:bootstrappers") else { return .leave }
     return .approve(
       message: "Auto approving kubelet client certificate after SubjectAccessReview.")
+  }
+
+  /// How a node's client certificate is signed.
+  enum Signing: Equatable {
+    /// As if this were the time, so that the certificate starts after the revoked ones of its name.
+    case at(Timestamp)
+    case refused(message: String)
+  }
+
+  static func signing(_ request: Value, for wish: SigningRequest, now: Timestamp, revoked: RevokedWorkers) -> Signing {
+    let node: String = String(wish.commonName.dropFirst(nodePrefix.count))
+    // A renewal may have waited here while its node was removed.
+    if let start: Int64 = request["spec"]["extra"][RevokedWorkers.startKey].strings.first.flatMap({ Int64($0) }),
+      revoked.contains(node, start: start)
+    {
+      return .refused(message: "node \(node) was removed from the cluster after it made this request")
+    }
+    let backdating: Int64 = Int64(CertificateAuthority.clockSkew)
+    guard let start = revoked.start(for: node, usual: now.secondsSinceEpoch - backdating, now: now.secondsSinceEpoch)
+    else {
+      return .refused(
+        message: "the ConfigMap \(RevokedWorkers.namespace)/\(RevokedWorkers.name) has no past time for \(node): "
+          + "check the clocks of the control-plane machines, and correct that entry")
+    }
+    return .at(Timestamp(secondsSinceEpoch: start + backdating))
   }
 
   static func text(_ request: Value) -> String {

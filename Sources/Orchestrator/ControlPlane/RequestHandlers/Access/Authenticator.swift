@@ -138,6 +138,7 @@ package final class Authenticator: Sendable {
       return nil
     }
     user.groups.append("system:authenticated")
+    WorkerRevocations.noteStart(of: parsed, der: certificate, in: &user)
     certificates.withLock { $0.add(key, of: user, expiry: Date(timeIntervalSince1970: TimeInterval(parsed.expiry))) }
     return user
   }

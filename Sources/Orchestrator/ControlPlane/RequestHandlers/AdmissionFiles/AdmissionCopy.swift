@@ -1,7 +1,6 @@
 import Foundation
 import KubeAPI
 import Linux
-import Logging
 import Primitives
 import TextFiles
 

@@ -1,3 +1,4 @@
+import ClusterSettings
 import HTTPServer
 import KubeAPI
 import KubeSchema
@@ -18,10 +19,12 @@ struct DeleteHandler: Sendable {
     if try deletion.isUnsafe(in: reader.scheme().version) {
       return answers.plain(try await unsafeDeletion.delete(call, isDryRun: options.isDryRun))
     }
-    guard
-      let written = try await deleter.delete(
-        key: call.key, name: call.info.name, of: call.resource, deletion, options)
-    else { throw call.notFound }
+    let written = try await deleter.delete(key: call.key, name: call.info.name, of: call.resource, deletion, options)
+    // A worker whose Node is gone still has its certificate, and a failed request may be repeated.
+    if call.resource.isNode, !options.isDryRun, Self.endsMembership(call) {
+      try await WorkerRevocations.revoke(call.info.name, reader, deleter.pipeline, now: environment.now())
+    }
+    guard let written else { throw call.notFound }
     switch written {
     case .stored(let object), .unchanged(let object):
       // Only `orphanDependents=false` gets 202. Other clients get 200, for backward compatibility. Source: Kubernetes'
@@ -37,6 +40,14 @@ struct DeleteHandler: Sendable {
           name: call.info.name, group: call.resource.kind.group, kind: call.resource.plural,
           uid: object.uid))
     }
+  }
+
+  /// Whether `martlet remove`, or a worker's `martlet leave`, deletes the Node. Other clients delete only the object, as
+  /// in Kubernetes.
+  private static func endsMembership(_ call: ResourceCall) -> Bool {
+    guard Names.subdomainProblems(call.info.name).isEmpty else { return false }
+    if call.info.isLeaving { return call.user.nodeName == call.info.name }
+    return call.request.fields["User-Agent"] == RevokedWorkers.userAgent
   }
 
   func deleteCollection(_ call: ResourceCall) async throws(StatusError) -> HTTPResponse {

@@ -39,7 +39,7 @@ struct IngressCertificateHandler: Sendable {
     ) { options.matches($0) }
     guard let watcher else { throw .expired("too old resource version: \(start.rawValue)") }
     let duration = options.timeout ?? .seconds(WatchHandler.Limits.watchSeconds)
-    let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration)
+    let stream = WatchStream(watcher, of: reader, for: call.user, events: events, options, duration: duration)
     return events.response(lasting: duration) { writer in
       try await stream.run(writer) { notice in
         guard case .object(let kind, let secret) = notice else { return notice }

@@ -71,7 +71,8 @@ struct WatchHandler: Sendable {
     }
     guard let watcher else { return expired(options, events) }
     let duration = options.timeout ?? Self.defaultDuration()
-    let stream = WatchStream(watcher, of: reader, events: events, options, duration: duration, definition: definition)
+    let stream = WatchStream(
+      watcher, of: reader, for: call.user, events: events, options, duration: duration, definition: definition)
     // Check after the watcher is registered: an object that becomes undecryptable later then ends the watch.
     try reader.cache.checkDecrypted(
       prefix: prefix, namespace: namespace, name: options.fields.exactValue(of: "metadata.name"))

@@ -35,11 +35,14 @@ final class WatchStream: Sendable {
   private let selection: ListOptions?
   /// Nil for a built-in resource.
   private let definition: DefinitionWatch?
+  /// Nil unless the client is a node, whose certificate may be revoked during the watch.
+  private let node: (user: UserInfo, revocations: WorkerRevocations)?
 
   init(
-    _ watcher: Watcher, of reader: ObjectReader, events: WatchEvents, _ options: ListOptions, duration: Duration,
-    definition: DefinitionWatch? = nil
+    _ watcher: Watcher, of reader: ObjectReader, for user: UserInfo, events: WatchEvents, _ options: ListOptions,
+    duration: Duration, definition: DefinitionWatch? = nil
   ) {
+    node = user.nodeName == nil ? nil : (user, reader.revocations)
     self.definition = definition
     (cache, converter, prefix) = (reader.cache, reader.converter, events.resource.storageKeyPrefix())
     allowsBookmarks = options.allowsBookmarks
@@ -71,6 +74,8 @@ final class WatchStream: Sendable {
     var written = MonotonicTime.now - gathering
     var isLast: Bool = false
     while !isLast, var notices = await watcher.next() {
+      // The cache applies changes in order, so no change from after a revocation passes this check.
+      if let node, node.revocations.isRevoked(node.user) { return }
       if let end: Revision = definition?.end {
         // Events from before the change still go out, such as the deletions that precede a definition's removal.
         watcher.end()

@@ -12,6 +12,7 @@ package final class ObjectReader: Sendable {
   package let cache: WatchCache
   package let revisions: RevisionReader
   let converter: ObjectConverter
+  let revocations: WorkerRevocations
 
   init(
     scheme: @escaping @Sendable () -> Scheme, store: any ObjectStore, cache: WatchCache, converter: ObjectConverter
@@ -21,6 +22,7 @@ package final class ObjectReader: Sendable {
     self.cache = cache
     self.converter = converter
     revisions = RevisionReader(store: store)
+    revocations = WorkerRevocations(cache)
   }
 
   // MARK: From the store

@@ -107,6 +107,14 @@ public struct NodeJoin: Sendable {
     self.logger = logger
   }
 
+  /// Replaces a client certificate that the cluster has revoked, with the token. The old one stays if that fails.
+  public func replaceClientCertificate() async throws {
+    guard let token else { throw Failure(description: "the node's certificate is revoked: \(Self.rejoin)") }
+    let ca: String = try await authority()
+    try await obtain(.client, by: try client(ca, "token: \(token)"), ca, for: patience)
+    logger.info("joined again as {node}", metadata: ["node": "\(nodeName)"])
+  }
+
   /// - Throws: ``Failure`` with what to do about it.
   public func run() async throws -> Credentials {
     try Disk.makeDirectories(credentials.directory + "/pki", mode: 0o700, isDurable: true)
@@ -234,10 +242,11 @@ public struct NodeJoin: Sendable {
   // MARK: Rotations
 
   /// Takes part in the rotations of `martlet certificate`, until the task is cancelled.
-  public func followRotations(by client: APIClient) async {
+  public func followRotations(by client: APIClient, afterStep: @escaping @Sendable () async -> Void = {}) async {
     let files = SecretFiles(directory: credentials.directory + "/pki")
     await NodeOrderWatcher(nodeName: nodeName, files: files, client: client, logger: logger) { order in
       try await exclusively { try await carryOut(order, in: files) }
+      await afterStep()
     }.run()
   }
 
