@@ -38,6 +38,7 @@ public enum FirstStart {
   private static func hasBeenUsed(_ directory: String) -> Bool {
     func has(_ paths: String...) -> Bool { paths.allSatisfy { Disk.exists("\(directory)/\($0)") } }
     return has("pki/ca.crt", "node.kubeconfig") || has("pki/sa.key", "controller-manager.kubeconfig")
+      || has("pki/ca.key", MachineState.fileName)
       || (try? MachineState(directory: directory)) ?? MachineState() != MachineState()
   }
 
