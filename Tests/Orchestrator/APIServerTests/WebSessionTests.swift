@@ -27,6 +27,22 @@ struct WebSessionTests {
       now: { [clock] in clock.now })
   }
 
+  @Test("a session ends when the CA of its certificate is removed, and outlasts the removal of another")
+  func removedCA() async throws {
+    let folder = TemporaryDirectory()
+    let own: ClusterPKI = try ClusterPKI(directory: folder.path)
+    let other: String = try own.frontProxy().authorityPEM
+    let lines: [Substring] = try own.ensureScheduler().certificatePEM.split(separator: "\n")
+    let certificate: [UInt8] = try #require(Base64.decode(lines.dropFirst().dropLast().joined()))
+    let issuers: [String] = ClientCAs(pem: other + own.authorityPEM).possibleIssuers(of: certificate)
+    let sessions: WebSessions = sessions
+    let secret = try await sessions.begin(.init(user: Self.ann, issuers: issuers)).secret
+    sessions.clientCAs.replace(by: ClientCAs(pem: own.authorityPEM))
+    #expect(try await sessions.session(secret)?.user == Self.ann)
+    sessions.clientCAs.replace(by: ClientCAs(pem: other))
+    #expect(try await sessions.session(secret) == nil)
+  }
+
   @Test("a link works once, and for ten minutes")
   func link() async throws {
     let early = try await sessions.makeLink(.init(user: Self.ann)).secret

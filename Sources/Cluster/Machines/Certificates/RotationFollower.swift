@@ -17,7 +17,8 @@ public final class RotationFollower {
   private var reported: RotationRecords.Report?
   /// The newest order whose keys the machine is known to have.
   private var serial: Int64 = 0
-  private var failure: String?
+  /// Why the machine can't take the keys of the store's newest order.
+  public private(set) var failure: String?
 
   /// Nil where the supervisor can't reach the store by itself.
   public init?(directory: String, endpoints: [String], address: IPAddress, externalAddress: IPAddress?, nodes: [String])

@@ -1,4 +1,6 @@
+import ClusterPlan
 import Machines
+import Primitives
 
 /// Picks up the new keys from `martlet certificate`. This part has no process, and starts between the store and the API
 /// servers.
@@ -8,8 +10,10 @@ struct KeyOrders: Part {
   private static let attempts: Int = 2
 
   private let follower: RotationFollower?
+  private let shape: ClusterShape
 
   init(shape: ClusterShape) {
+    self.shape = shape
     follower = RotationFollower(
       directory: shape.directory,
       endpoints: shape.isWorker ? [] : shape.endpoints.split(separator: ",").map(String.init),
@@ -21,6 +25,12 @@ struct KeyOrders: Part {
     for _ in 0..<Self.attempts {
       guard let isStaged = try? await follower.poll(isStarting: true) else { continue }
       if isStaged { throw Reconfigured() }
+      // A rotation waits for every member of the cluster's own store, but may not know of a machine without one.
+      if shape.options.foreignStore != nil, let failure = follower.failure {
+        throw StartFailure(
+          "this machine has missed a rotation of the cluster's keys, and would accept revoked credentials "
+            + "(\(failure)): \(shape.advice.leaveAndJoin)")
+      }
       return
     }
   }

@@ -181,6 +181,7 @@ public final class KubeAPIServer: Sendable {
   private let evidence: ClusterEvidence
   /// What the port is encrypted by.
   private let tls: Mutex<TLSSettings>
+  private let clientCAs: Replaceable<ClientCAs> = Replaceable()
   private let logger: Logger
 
   /// Reads or makes the certificates and sets everything up; nothing runs yet.
@@ -201,6 +202,7 @@ public final class KubeAPIServer: Sendable {
     }
     self.serviceRanges = serviceRanges
     tls = Mutex(credentials.tls)
+    clientCAs.replace(by: ClientCAs(pem: credentials.tls.clientRoots))
     let tokens = try credentials.staticTokens(configuration)
 
     // The cache takes in the store's events on the loop that reads them.
@@ -263,7 +265,8 @@ public final class KubeAPIServer: Sendable {
       authenticator: authenticator, tokenAuthenticator: tokenAuthenticator, tokens: accountTokens, authorizer: roles,
       nodeAuthorizer: nodeAuthorizer, environment: environment)
     let sessions = WebSessions(
-      store: store, authenticator: authenticator, isReady: { [cache] in cache.isReady }, now: environment.now)
+      store: store, authenticator: authenticator, isReady: { [cache] in cache.isReady }, now: environment.now,
+      clientCAs: clientCAs)
     try access.configure(
       .init(authenticator: authenticator, roles: roles, tokens: accountTokens, auditLog: auditLog, sessions: sessions))
     let inFlight = MaxInFlightLimiter.Limits(reads: configuration.mostReads, writes: configuration.mostWrites)
@@ -433,6 +436,7 @@ public final class KubeAPIServer: Sendable {
         guard tls.withLock({ $0 }) != found else { continue }
         try listener.replaceTLS(by: found)
         tls.withLock { $0 = found }
+        clientCAs.replace(by: ClientCAs(pem: found.clientRoots))
         logger.notice("the server has a new certificate or new client CAs")
       } catch {
         // The failure may pass without another change of the files.

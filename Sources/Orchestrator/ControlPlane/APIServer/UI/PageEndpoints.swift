@@ -145,8 +145,9 @@ struct PageEndpoints: Sendable {
       grant = try await sessions.grant(token: String(token))
     }
     if grant?.user != user {
-      guard request.connection.clientCertificate != nil else { throw .unauthorized }
+      guard let certificate = request.connection.clientCertificate else { throw .unauthorized }
       grant = WebSessions.Grant(user: user, limit: Timestamp(secondsSinceEpoch: request.connection.chainExpiry))
+      grant?.issuers = sessions.clientCAs.current?.possibleIssuers(of: certificate) ?? []
     }
     guard let grant else { throw .unauthorized }
     let (secret, end) = try await sessions.makeLink(grant)

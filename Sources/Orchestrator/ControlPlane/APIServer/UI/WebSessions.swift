@@ -34,6 +34,8 @@ struct WebSessions: Sendable {
     /// When that certificate ends.
     var limit: Timestamp?
     var renewal: Renewal?
+    /// The ``ClientCAs`` that the certificate depends on.
+    var issuers: [String] = []
   }
 
   /// How a provider's ID token, which often lasts only minutes, is replaced.
@@ -67,6 +69,7 @@ struct WebSessions: Sendable {
   /// False while the server starts, and can't judge tokens yet.
   let isReady: @Sendable () -> Bool
   let now: @Sendable () -> Timestamp
+  var clientCAs: Replaceable<ClientCAs> = Replaceable()
   let provider: Replaceable<ProviderSignIn> = Replaceable()
 
   // MARK: Links
@@ -174,7 +177,7 @@ struct WebSessions: Sendable {
   ) throws(StatusError) -> [UInt8] {
     var content: Value = [
       "user": grant.user.value, "token": Value(grant.token), "limit": Value(grant.limit?.description),
-      "end": Value(end),
+      "end": Value(end), "issuers": Value(grant.issuers),
     ]
     if let renewal = grant.renewal {
       content["refreshToken"] = Value(renewal.refreshToken)
@@ -190,7 +193,7 @@ struct WebSessions: Sendable {
   /// Nil where the grant's credential is no longer good.
   private func checked(_ stored: Grant) async throws(StatusError) -> Grant? {
     if let token = stored.token { return try await grant(token: token) }
-    return authenticator.isRevoked(stored.user) ? nil : stored
+    return authenticator.isRevoked(stored.user) || clientCAs.current?.contains(stored.issuers) == false ? nil : stored
   }
 
   /// The grant is not `checked` yet.
@@ -201,6 +204,7 @@ struct WebSessions: Sendable {
     else { return nil }
     var grant = Grant(
       user: UserInfo(value: content["user"]), token: content["token"].string, limit: content["limit"].timestamp)
+    grant.issuers = content["issuers"].strings
     if let token = content["refreshToken"].string, let due = content["renewalDue"].timestamp {
       grant.renewal = Renewal(refreshToken: token, due: due, isUnderWay: content["isRenewing"] == true)
     }
