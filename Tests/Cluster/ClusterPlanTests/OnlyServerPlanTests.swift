@@ -6,13 +6,14 @@ import Testing
   private let other: String = "https://10.0.0.2:6443"
 
   private func plan(
-    hasMoved: Bool, join: String? = nil, _ change: (inout MachineState, inout HistoryRecord) -> Void = { _, _ in }
+    hasMoved: Bool, join: String? = nil, virtualServer: String? = nil,
+    _ change: (inout MachineState, inout HistoryRecord) -> Void = { _, _ in }
   ) -> OnlyServerPlan {
     var (state, record) = (MachineState(), HistoryRecord())
     state.apiServerURL = original
     record.claim.storeCluster = "own"
     change(&state, &record)
-    return OnlyServerPlan(state, record, hasMoved: hasMoved, join: join)
+    return OnlyServerPlan(state, record, hasMoved: hasMoved, join: join, virtualServer: virtualServer)
   }
 
   private func answer(_ url: String, _ kind: HistoryClaim.Kind = .original, store: String = "own") -> [ServerAnswer] {
@@ -26,6 +27,17 @@ import Testing
     #expect(plan(hasMoved: true).servers == [original])
     #expect(plan(hasMoved: true).decide(answer(original)) == .isCopy(of: original))
     #expect(plan(hasMoved: false, join: other).decide(answer(other)) == .isCopy(of: other))
+  }
+
+  @Test func `an original that returns finds its copy at the virtual IP`() {
+    let virtualServer = "https://10.0.0.200:6443"
+    let returning = plan(hasMoved: false, virtualServer: virtualServer)
+    var answers = answer(virtualServer)
+    answers[0].claim?.server = other
+    #expect(returning.servers == [virtualServer])
+    #expect(returning.decide(answers) == .isCopy(of: other))
+    answers[0].hasQuorum = false
+    #expect(returning.decide(answers) == .start, "a server that has just joined needs this one")
   }
 
   @Test func `a join command never ends in a second cluster`() {

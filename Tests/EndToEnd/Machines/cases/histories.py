@@ -231,7 +231,7 @@ class Replacements(ThreeAndAWorker):
         successor.launch(first.join_command()).wait_for_text(NODE_READY)
         uid = first.api.get("Node", "w")["metadata"]["uid"]
         worker.machine.power_on()
-        self.assertIn("node w stays", command(worker, "leave"))
+        self.assertIn("node w had already been deleted", command(worker, "leave"))
         self.assertEqual(first.api.get("Node", "w")["metadata"]["uid"], uid)
 
 
