@@ -95,8 +95,12 @@ public enum DataDirectory {
 
   /// Whether `martlet up` or a store member runs in the directory.
   public static func isRunning(_ directory: String) throws -> Bool {
-    let locks: [String] = try [lockFile] + Disk.list(directory + "/store").map { "store/\($0)/LOCK" }
-    return try locks.contains { try StagingFolder.isLocked("\(directory)/\($0)") }
+    if try StagingFolder.isLocked("\(directory)/\(lockFile)") { return true }
+    let members: [String] = try Disk.list(directory + "/store").map { "\(directory)/store/\($0)" }
+    // A member locks the folder of its log.
+    return try members.contains { member in
+      try [member, StoreLogPlace.directory(of: member)].contains { try StagingFolder.isLocked($0 + "/LOCK") }
+    }
   }
 
   /// Refuses a directory whose own store members are stopped, since another cluster may listen on their ports.
