@@ -53,13 +53,14 @@ import Testing
   @Test func everyFlagWorksAsAKey() throws {
     let folder = TestFolder()
     let flags = UpCommand.declaredFlags.filter {
-      !["config", "service", "token"].contains($0.key) && !$0.key.hasSuffix("-key")
+      !["config", "service", "unset-flag", "token"].contains($0.key) && !$0.key.hasSuffix("-key")
     }
     #expect(flags.count > 90)
+    let values: [String: String] = [
+      "logging-format": "json", "path-probes": "true", "control-plane-label": "true", "flannel-external-ip": "true",
+    ]
     for (name, kind) in flags {
-      let value =
-        ["logging-format": "json", "path-probes": "true", "control-plane-label": "true"][name]
-        ?? (kind == .number || kind == .text ? "1" : "true")
+      let value = values[name] ?? (kind == .number || kind == .text ? "1" : "true")
       try "\(name): \(value)".write(toFile: folder.path + "/up.yaml", atomically: false, encoding: .utf8)
       let expected = [kind == .nothing ? "--\(name)" : "--\(name)=\(value)"]
       #expect(try UpConfigFile(path: folder.path + "/up.yaml").arguments(of: name) == expected)
