@@ -49,8 +49,7 @@ struct ProxyCommand: AsyncParsableCommand {
     help: "How to route Services (default: nftables, or userspace if the process lacks the privileges for nftables).")
   var proxyMode: Mode?
 
-  @Option(
-    help: "Whether NodePort and LoadBalancer Services also answer at 127.0.0.1. This needs the sysctl route_localnet.")
+  @Option(help: "Whether NodePort and LoadBalancer Services also answer at 127.0.0.1.")
   var localhostNodeports = true
 
   @Option(help: "Ports of this machine that no Service may use, such as 22,4789/UDP.")

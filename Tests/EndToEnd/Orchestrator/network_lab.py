@@ -458,11 +458,11 @@ def check_loopback():
         host.sysctl("ipv4/conf/all/route_localnet", 1)
         host.ip(f"route add 127.0.0.1 via {gateway}")
     attempts = [(host, "127.0.0.1", "tcp/2379") for host in [outside, web]]
+    assert n1.sysctl("ipv4/conf/all/route_localnet") == "0", "node ports answer at 127.0.0.1 without it"
+    n1.sysctl("ipv4/conf/all/route_localnet", 1)
     expect("the loopback is closed to others", dict.fromkeys(attempts))
-    n1.nft("insert rule ip martlet loopback accept")
-    expect("it is the guard that closes it", dict.fromkeys(attempts, "n1"))
     n1.nft("flush chain ip martlet loopback")
-    expect("a guard that is emptied comes back", {**dict.fromkeys(attempts), (n1, "127.0.0.1", "tcp/30080"): "cart"})
+    expect("it is the guard that closes it", dict.fromkeys(attempts, "n1"))
     return attempts
 
 
@@ -493,6 +493,8 @@ def check_addresses():
     # The status omits node 1, which therefore keeps its port.
     wanted[outside, n1.address, "tcp/445"] = "n1"
     wanted[web, n2.address, "tcp/445"] = wanted[n1, n2.address, "tcp/445"] = "cart"
+    local_port = api("GET", f"{SERVICES}/local")["spec"]["ports"][0]["nodePort"]
+    wanted[n1, n1.address if V6 else "127.0.0.1", f"tcp/{local_port}"] = "cart"
     expect("node ports, external addresses and load balancers", wanted)
 
     health = api("GET", f"{SERVICES}/local")["spec"]["healthCheckNodePort"]
@@ -673,10 +675,8 @@ def check_health_and_cleanup():
     assert n1.get(10256, "/livez")[0] == 200
     print("health port")
 
-    assert n1.sysctl("ipv4/conf/all/route_localnet") == ("1" if "4" in FAMILIES else "0")
     n1.proxy.terminate()
     assert n1.proxy.wait() == 0 and n1.nft("list tables").count("martlet") == 2 + V6 + len(FAMILIES)
-    assert n1.sysctl("ipv4/conf/all/route_localnet") == "0", "nobody watches the guard any more"
     with n1.inside():
         assert start("cleanup", "proxy", "--cleanup").wait() == 0
     assert n1.nft("list tables") == "" and n1.sysctl("ipv4/conf/all/route_localnet") == "0"

@@ -44,7 +44,8 @@ import Testing
     let id: String = try #require(rules.ports.keys.first)
     let script: String = NftScript.change(from: RuleSet(), to: rules)
     #expect(script.contains(#"nodePorts { tcp . 30080 comment "shop/web" : goto n-\#(id) }"#))
-    #expect(script.contains("n-\(id) ip saddr 198.51.100.0/24 goto x-\(id)\nadd rule ip martlet n-\(id) drop\n"))
+    let admission: String = "n-\(id) ct original ip saddr 198.51.100.0/24 goto x-\(id)"
+    #expect(script.contains("\(admission)\nadd rule ip martlet n-\(id) drop\n"))
   }
 
   @Test mutating func `a pending internal balancer admits nobody, and other balancers keep their node ports`() {

@@ -30,9 +30,6 @@ public enum NftCommand {
     try await run("list table \(table)\n", keepsOutput: true)
   }
 
-  /// What nft prints for a chain such as `ip martlet services`.
-  static func list(chain: String) async throws -> String { try await run("list chain \(chain)\n", keepsOutput: true) }
-
   /// Whether a chain such as `ip martlet services` is known to be gone. Other failures don't mean that.
   public static func isMissing(chain: String, run: (String) async throws -> Void = NftCommand.run) async -> Bool {
     do {

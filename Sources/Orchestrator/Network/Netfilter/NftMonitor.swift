@@ -8,15 +8,12 @@ public enum NftMonitor {
   private static let group: UInt32 = 1 << 6
   /// `NFNL_SUBSYS_NFTABLES` and `NFT_MSG_DELTABLE`.
   private static let deleteTable: UInt16 = 10 << 8 | 2
-  /// `NFT_MSG_DELRULE`, whose attributes name the rule's chain.
-  private static let deleteRule: UInt16 = 10 << 8 | 8
-  private static let guardChain: [UInt8] = Array(LoopbackRouting.chain.utf8) + [0]
   private static let headerBytes = 16
   /// Larger than any datagram of the kernel's notifications.
   private static let datagramBytes = 32 << 10
 
-  /// Yields after any nftables table is deleted, including other programs' tables, or a rule of the guard chain of
-  /// ``LoopbackRouting``. The stream ends immediately if the kernel's notifications are unavailable.
+  /// Yields after any nftables table is deleted, including other programs' tables. The stream ends immediately if the
+  /// kernel's notifications are unavailable.
   public static func tableRemovals() -> AsyncStream<Void> {
     let (stream, continuation) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     let socket = clinux_netfilter_socket()
@@ -64,7 +61,7 @@ public enum NftMonitor {
     return bind(socket, &address, 12) == 0
   }
 
-  /// Reads all pending notifications. Returns true if one reports such a removal, or if some were lost.
+  /// Reads all pending notifications. Returns true if one reports a deleted table, or if some were lost.
   private static func drain(_ socket: Int32) -> Bool {
     var buffer = [UInt8](repeating: 0, count: datagramBytes)
     var isRemoved = false
@@ -78,13 +75,8 @@ public enum NftMonitor {
       buffer.withUnsafeBytes { bytes in
         var offset = 0
         while offset + headerBytes <= count {
-          let kind = bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt16.self)
+          if bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt16.self) == deleteTable { isRemoved = true }
           let length = Int(bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self))
-          let message = bytes[offset..<min(offset + length, count)]
-          if kind == deleteTable { isRemoved = true }
-          if kind == deleteRule, !isRemoved {
-            isRemoved = message.indices.contains { message[$0...].starts(with: guardChain) }
-          }
           offset += max(headerBytes, (length + 3) & ~3)
         }
       }

@@ -12,7 +12,7 @@ import Primitives
 ///   set   closed, closedPorts      what nobody serves: TCP is reset at once, the rest refused
 ///   set   served                   addresses of services: their other ports are refused, too
 ///   set   pluginServices           those whose pods a CNI plug-in connects (``ServicePort/hasPluginPods``)
-///   chain loopback                 keeps others away from 127.0.0.0/8 (``LoopbackRouting``)
+///   chains loopback…               route connections to 127.0.0.1, and keep others away (``LoopbackRouting``)
 ///   set   networks                 what is left of these is nobody's yet, and dropped
 ///   chain postrouting          ──▶ masquerade what must come back through this node: a pod that reaches
 ///                                  itself (set hairpin), and packets that a node port sent on (a mark)
@@ -93,7 +93,7 @@ public struct NftScript {
     let others = ip == .v6 ? IPFamily.unroutableV6 : loopback
     let nodePort = "fib daddr type local \(ip) daddr != \(others) meta l4proto . th dport"
     add("add rule \(table) services \(nodePort) vmap @nodePorts")
-    if ip == .v4 { lines += LoopbackRouting.guardChain(in: table) }
+    if ip == .v4 { lines += LoopbackRouting.guardChain(in: table) + LoopbackRouting.chains(in: table) }
     add("add chain \(table) refuse")
     add("add rule \(table) refuse meta l4proto tcp reject with tcp reset")
     add("add rule \(table) refuse reject")
@@ -121,7 +121,10 @@ public struct NftScript {
     add("add chain \(table) prerouting { type nat hook prerouting priority -100 ; }")
     add("add rule \(table) prerouting jump services")
     add("add chain \(table) output { type nat hook output priority -100 ; }")
-    add("add rule \(table) output jump services")
+    let jump: String = "jump services"
+    for rule in ip == .v4 ? LoopbackRouting.outputRules(around: jump) : [jump] {
+      add("add rule \(table) output \(rule)")
+    }
     add("add chain \(table) postrouting { type nat hook postrouting priority 100 ; }")
     // The bit is cleared: VXLAN's outer packet inherits the mark, and would be masqueraded too, with a wrong checksum.
     add(
@@ -310,7 +313,9 @@ extension ServicePort {
         // Its name sorts between those that it leads to and those that lead to it.
         if let insiderTargets { chains["i-\(id)"] = rules(id, insiderTargets) }
         let chain = insiderTargets == nil ? "s" : "i"
-        own = ["\(family) saddr @pods", "fib saddr type local \(masquerade)"].map { "\($0) goto \(chain)-\(id)" }
+        var insiders: [String] = ["\(family) saddr @pods", "fib saddr type local \(masquerade)"]
+        if family == .v4 { insiders.append("ct original ip saddr 127.0.0.0/8 \(masquerade)") }
+        own = insiders.map { "\($0) goto \(chain)-\(id)" }
       }
       if externalTargets.isEmpty {
         own.append("drop")
@@ -320,7 +325,10 @@ extension ServicePort {
         own += rules(id, externalTargets)
       }
       chains["x-\(id)"] = own
-      if guardsNodePort { chains["n-\(id)"] = clientNetworks.map { "\(family) saddr \($0) goto x-\(id)" } + ["drop"] }
+      if guardsNodePort {
+        // A client on the loopback has a stand-in as its source here.
+        chains["n-\(id)"] = clientNetworks.map { "ct original \(family) saddr \($0) goto x-\(id)" } + ["drop"]
+      }
     }
     return chains
   }

@@ -16,9 +16,6 @@ public protocol RuleKeeper: Sendable {
   /// Yields when it is worth asking ``isIntact(_:)``.
   func removals() -> AsyncStream<Void>
 
-  /// Guards what is safe only while a proxy runs, and ends it when the task is cancelled.
-  func supervise() async
-
   /// Takes away all that was applied.
   func remove() async
 }
@@ -26,7 +23,6 @@ public protocol RuleKeeper: Sendable {
 extension RuleKeeper {
   public func isIntact(_ rules: RuleSet) async -> Bool { true }
   public func removals() -> AsyncStream<Void> { AsyncStream { $0.finish() } }
-  public func supervise() async {}
 }
 
 /// Rules that the kernel follows: each change is one nftables transaction.
@@ -35,7 +31,6 @@ public struct NftablesRules: RuleKeeper {
   private static let secondChallenge: Duration = .seconds(1)
 
   private let network: NftScript.Network
-  private let loopback: LoopbackRouting = LoopbackRouting(table: NftScript.table(.v4))
   private let log: Logger
   private let run: @Sendable (String) async throws -> Void
 
@@ -50,6 +45,7 @@ public struct NftablesRules: RuleKeeper {
 
   public func apply(_ rules: RuleSet, after old: RuleSet?) async throws {
     let (written, wanted) = (old.map(families) ?? [], families(rules))
+    if old == nil { await LoopbackRouting.turnOffLeftover(of: NftScript.table(.v4), run: run) }
     var script = ""
     for family in wanted {
       if let old, written.contains(family) {
@@ -66,11 +62,6 @@ public struct NftablesRules: RuleKeeper {
     if written != wanted, !wanted.contains(.v6) {
       try? await run(NftCommand.removal(of: NftScript.table(.v6)))
       if rules.hasV6 { log.warning("IPv6 Services are not routed on this node: its kernel has no IPv6") }
-    }
-    // Only now is the guard there. Targets on other nodes may be behind any interface.
-    let needsLoopback: Bool = network.servesLoopback && rules.usesLoopback
-    if old?.usesLoopback != rules.usesLoopback, await !loopback.setNeeded(needsLoopback) {
-      log.warning("node ports may not answer at 127.0.0.1: net.ipv4.conf.all.route_localnet can't be set")
     }
     // Who served to the end of the flows that it had may be gone now, though no rule named it any more.
     let stale = StaleFlows(from: old, to: rules, machine: Machine.addresses())
@@ -91,19 +82,16 @@ public struct NftablesRules: RuleKeeper {
     for family in families(rules) {
       if await NftCommand.isMissing(chain: "\(NftScript.table(family)) services", run: run) { return false }
     }
-    return await loopback.check()
+    return true
   }
 
   public func removals() -> AsyncStream<Void> { NftMonitor.tableRemovals() }
-
-  public func supervise() async { await loopback.supervise() }
 
   public func remove() async { try? await Self.removeAll(run: run) }
 
   /// Removes the Services' tables alone.
   public static func removeServices() async throws {
-    // Without a table of ours, the sysctl is another proxy's.
-    if (try? await NftCommand.list(table: NftScript.table(.v4))) != nil { LoopbackRouting.turnOff() }
+    await LoopbackRouting.turnOffLeftover(of: NftScript.table(.v4))
     try await NftCommand.run(NftCommand.removal(of: NftScript.table(.v4)))
     try? await NftCommand.run(NftCommand.removal(of: NftScript.table(.v6)))
   }
@@ -111,7 +99,7 @@ public struct NftablesRules: RuleKeeper {
   /// Takes away every table that a proxy makes, whichever proxy made it.
   public static func removeAll(run: (String) async throws -> Void = NftCommand.run) async throws {
     // Before its guard goes.
-    LoopbackRouting.turnOff()
+    LoopbackRouting.turnOff(interface: "all")
     func removal(_ family: IPFamily) -> String {
       NftCommand.removal(of: NftScript.table(family)) + NftCommand.removal(of: PolicyScript.table(family))
     }

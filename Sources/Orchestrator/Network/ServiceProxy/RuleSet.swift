@@ -43,13 +43,6 @@ public struct RuleSet: Equatable, Sendable {
     serviceNetworks = widest.map(\.description).sorted()
   }
 
-  /// Whether a service is reached at 127.0.0.1, given that node ports are.
-  var usesLoopback: Bool {
-    ports.values.contains {
-      $0.family == .v4 && ($0.nodePort != nil || $0.externalAddresses.contains(NodePlace.loopback))
-    }
-  }
-
   var hasV6: Bool {
     serviceNetworks.contains { IPFamily(of: $0) == .v6 } || ports.values.contains { $0.family == .v6 }
   }

@@ -123,7 +123,6 @@ public final class ServiceRouter: Sendable {
       group.addTask { await self.keepRules() }
       group.addTask { while (try? await Task.tick(every: Limits.check)) != nil { self.doubt() } }
       group.addTask { for await _ in self.keeper.removals() { self.doubt() } }
-      group.addTask { await self.keeper.supervise() }
       await group.waitForAll()
     }
     if settings.removesRulesOnExit {

@@ -96,7 +96,7 @@ public struct BalancerClients: Equatable, Sendable {
     annotations.members.first { member in
       guard let wanted: String? = table[member.key] else { return false }
       let value: String = (member.value.string ?? "").lowercased().filter { !$0.isWhitespace }
-      return wanted.map { $0 == value } ?? !["", "false"].contains(value)
+      return wanted.map { $0 == value } ?? (!value.isEmpty && Bool(value) != false)
     }?.key
   }
 }

@@ -51,7 +51,7 @@ public struct HostPort: Sendable, Hashable {
 ///   prerouting, output ──▶ chain ports: two maps from a port (of one address, or of any of the node's)
 ///                          to a pod's address and port
 ///   postrouting        ──▶ masquerade a pod that reaches itself, and what comes from the node's loopback
-///   loopback               keeps others away from 127.0.0.0/8 (``LoopbackRouting``)
+///   loopback…              route connections to 127.0.0.1 (``LoopbackRouting``)
 /// ```
 ///
 /// The client's source address is preserved. The bit `0x8000` in the packet's mark signals this to the service proxy of
@@ -63,7 +63,6 @@ public actor HostPortTable {
   /// Whether a pod with host ports has had an IPv6 address. Until then the kernel may lack that family.
   private var hasV6: Bool = false
   private let bridge: String
-  private let loopback: LoopbackRouting
   private let apply: @Sendable (String) async throws -> Void
   /// The most recent write. Each write waits for the previous one, so that writes are applied in order.
   private var last: Task<Void, any Error>?
@@ -72,7 +71,6 @@ public actor HostPortTable {
     bridge: String, apply: @escaping @Sendable (String) async throws -> Void = NftCommand.run
   ) {
     self.bridge = bridge
-    loopback = LoopbackRouting(table: Self.table(.v4), interface: bridge)
     self.apply = apply
   }
 
@@ -85,6 +83,8 @@ public actor HostPortTable {
   /// Rebuilds the tables for the sandboxes of an earlier run.
   func restore(_ known: [(id: SandboxID, addresses: [IPAddress], ports: [HostPort])]) async throws {
     for pod in known where !pod.ports.isEmpty { pods[pod.id] = (pod.addresses, pod.ports) }
+    // Releases before 0.5 turned this on.
+    LoopbackRouting.turnOff(interface: bridge)
     guard NftCommand.path != nil else { return }
     try await write()
     if !hasV6 { try? await apply(NftCommand.removal(of: Self.table(.v6))) }
@@ -126,11 +126,7 @@ public actor HostPortTable {
     for family in IPFamily.allCases where isUsed(family) {
       if await NftCommand.isMissing(chain: "\(Self.table(family)) ports", run: apply) { try? await write() }
     }
-    if await !loopback.repair() { try? await write() }
   }
-
-  /// Lets host ports answer at 127.0.0.1 until the task is cancelled. See ``LoopbackRouting``.
-  public func superviseLoopback() async { await loopback.supervise() }
 
   private func isUsed(_ family: IPFamily) -> Bool {
     pods.values.contains { pod in
@@ -145,15 +141,12 @@ public actor HostPortTable {
 
   private func write() async throws {
     hasV6 = hasV6 || isUsed(.v6)
-    let (before, apply, bridge, isEmpty) = (last, apply, bridge, !isUsed(.v4))
+    let (before, apply, bridge) = (last, apply, bridge)
     let families: [IPFamily] = hasV6 ? [.v4, .v6] : [.v4]
     let script = families.map { Self.script(Array(pods.values), bridge: bridge, $0) }.joined()
-    let task = Task { [loopback] in
+    let task = Task {
       _ = await before?.result
-      // Packets from 127.0.0.1 may go onto the bridge only while the table guards the loopback.
-      if isEmpty { await loopback.setNeeded(false) }
       try await apply(script)
-      if !isEmpty { await loopback.setNeeded(true) }
     }
     last = task
     try await task.value
@@ -195,7 +188,7 @@ public actor HostPortTable {
     container("set", "hairpin", "\(address) . \(address)", Array(hairpins))
     // Older kernels don't take a map for a set.
     container("set", "anywhereKeys", "inet_proto . inet_service", Array(anywhere.keys))
-    if ip == .v4 { lines += LoopbackRouting.guardChain(in: table) }
+    if ip == .v4 { lines += LoopbackRouting.chains(in: table) }
     let mark = "meta mark set meta mark or 0x8000"
     lines += ["add chain \(table) ports", "add rule \(table) ports fib daddr type != local return"]
     // These are rules, because nft 0.9.8 refuses a map whose keys have more parts than its values.
@@ -212,10 +205,12 @@ public actor HostPortTable {
       "add rule \(table) prerouting iifname \"\(bridge)\" th dport 53 fib daddr . iif type local return",
       "add rule \(table) prerouting jump ports",
       "add chain \(table) output { type nat hook output priority -101 ; }",
-      "add rule \(table) output jump ports",
       "add chain \(table) postrouting { type nat hook postrouting priority 99 ; }",
       "add rule \(table) postrouting \(ip) saddr . \(ip) daddr @hairpin masquerade",
     ]
+    let jump: String = "jump ports"
+    let output: [String] = ip == .v4 ? LoopbackRouting.outputRules(around: jump) : [jump]
+    lines += output.map { "add rule \(table) output \($0)" }
     if ip == .v4 { lines.append("add rule \(table) postrouting oifname \"\(bridge)\" ip saddr 127.0.0.0/8 masquerade") }
     return lines.map { $0 + "\n" }.joined()
   }

@@ -325,7 +325,6 @@ public final class Agent: Sendable {
         group.addTask { await sources.run(nodes: nodes) }
       }
       if runtime.network != nil {
-        group.addTask { [runtime] in await runtime.hostPorts.superviseLoopback() }
         group.addTask { [pathMonitor, events, runtime] in
           await pathMonitor?.run(events: events) { mtu in
             await runtime.setPodMTU(UInt32(mtu))
