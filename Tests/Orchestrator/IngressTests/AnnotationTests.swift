@@ -221,6 +221,30 @@ private func answer(_ sites: [IngressView], _ target: String, from client: Strin
     }
   }
 
+  @Test(arguments: [true, false])
+  func `a source range doesn't admit the clients of a load balancer in that range`(isTrusted: Bool) throws {
+    var object: Value = site("web", "/", ["whitelist-source-range": "10.0.0.0/8"]).object
+    NginxConfigMap([["data": ["use-forwarded-headers": "true"]]]).annotate(&object)
+    let web: IngressView = IngressView(object)
+    let policy: RoutePolicy? = RouteFilter.policy(for: web.paths[0], of: web, IngressSettings(web), .init())
+    let proxies: [CIDR] = [try #require(CIDR("10.1.0.0/24"))]
+    func refusal(_ fields: String) throws -> Refusal? {
+      try Array("GET / HTTP/1.1\r\nHost: a.test\r\n\(fields)\r\n".utf8).withUnsafeBytes { bytes -> Refusal? in
+        let head: MessageHead = MessageHead()
+        _ = try head.parseRequest(bytes)
+        let peer: Origin = Origin(client: proxies[0][1], local: nil, port: 80, isSecure: false)
+        let origin: Origin = isTrusted ? peer.stated(in: head, proxies: proxies) : peer
+        let request: ForwardedRequest = ForwardedRequest(head, target: head.target, hasBody: false, from: origin)
+        return policy?.filter?(InspectedRequest(request, received: head, from: origin)).refusal
+      }
+    }
+    let answers: [Refusal?] = [
+      try refusal(""), try refusal("X-Forwarded-For: 203.0.113.1\r\n"), try refusal("X-Forwarded-For: 10.2.0.1\r\n"),
+    ]
+    let expected: [Refusal?] = [nil, .forbidden, isTrusted ? nil : .forbidden]
+    #expect(answers == expected)
+  }
+
   @Test func `the protections of ingress-nginx's ConfigMap apply unless the Ingress has its own`() throws {
     func outcome(_ data: Value..., own: [String: String] = [:]) throws -> String {
       var object: Value = site("web", "/", own).object

@@ -16,6 +16,8 @@ public struct NginxAnnotations: Sendable {
   /// The allow list of client addresses; nil allows all clients.
   public let allowed: [CIDR]?
   public let denied: [CIDR]
+  /// Whether ingress-nginx compared these lists with the address in `X-Forwarded-For`.
+  public let expectsProxy: Bool
   public let passwords: PasswordSecret?
   public private(set) var realm: String = ""
   public let externalAuth: ExternalAuth?
@@ -46,6 +48,7 @@ public struct NginxAnnotations: Sendable {
     }
     if allowed != nil { reader.supersede("whitelist-source-range") }
     denied = (reader.read("denylist-source-range", Self.ranges) ?? []) + (reader.read("block-cidrs", Self.ranges) ?? [])
+    expectsProxy = reader.flag("use-forwarded-headers") ?? false
     // An empty list usually comes from a template whose value is missing.
     for name in (allowed == nil ? ["allowlist", "whitelist"] : []) + ["denylist"]
     where reader.isBlank(name + "-source-range") {

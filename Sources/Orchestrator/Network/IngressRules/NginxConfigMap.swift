@@ -20,6 +20,8 @@ public struct NginxConfigMap: Sendable {
 
   /// By the ConfigMap's key.
   private var settings: [String: String] = [:]
+  /// Whether the controller takes a client's address from `X-Forwarded-For`.
+  private var isBehindProxy: Bool = false
 
   /// - Parameter configMaps: those of all controllers that may serve one Ingress.
   public init(_ configMaps: [Value]) {
@@ -31,6 +33,7 @@ public struct NginxConfigMap: Sendable {
     }
     // Without this, the redirect that is the class's default would be new for the site.
     if values("ssl-redirect") == ["false"] { settings["ssl-redirect"] = "false" }
+    isBehindProxy = (values("use-forwarded-headers") + values("enable-real-ip")).contains("true")
   }
 
   /// Whether ingress-nginx's charts or manifests give the controller's ConfigMap this name.
@@ -52,5 +55,9 @@ public struct NginxConfigMap: Sendable {
     for (key, value) in settings.sorted(by: { $0.key < $1.key }) {
       ingress["metadata"]["annotations"].setDefault(Self.prefix + key, to: Value(value))
     }
+    guard isBehindProxy else { return }
+    let rules: NginxAnnotations = NginxAnnotations(IngressView(ingress))
+    guard rules.allowed != nil || !rules.denied.isEmpty else { return }
+    ingress["metadata"]["annotations"].setDefault(Self.prefix + "use-forwarded-headers", to: "true")
   }
 }

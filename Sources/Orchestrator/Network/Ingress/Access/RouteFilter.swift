@@ -94,8 +94,10 @@ final class RouteFilter: Sendable {
       return verdict.refusing(.permanentRedirect, [("Location", "https://\(request.host)\(request.target)")])
     }
     let hasLogin = !isACME && (rules.passwords != nil || rules.externalAuth != nil)
-    let isListed = rules.allowed?.covers(request.client)
-    let isDenied = !rules.denied.isEmpty && (request.client == nil || rules.denied.covers(request.client))
+    // A range that has the load balancer's address would otherwise admit every client behind it.
+    let client: IPAddress? = rules.expectsProxy && request.mayBeProxy ? nil : request.client
+    let isListed = rules.allowed?.covers(client)
+    let isDenied = !rules.denied.isEmpty && (client == nil || rules.denied.covers(client))
     if isDenied || isListed == false && !(rules.isAnyEnough && hasLogin) { return verdict.refusing(.forbidden) }
     if cors?.isAllowed == true, request.method == "OPTIONS" { return verdict.refusing(.noContent) }
     if let root = rules.appRoot, request.path.allSatisfy({ $0 == "/" }) {

@@ -11,12 +11,15 @@ public struct InspectedRequest: Sendable {
   /// Whether the client used HTTPS, or a load balancer that isn't trusted may have ended its TLS. A redirect to HTTPS
   /// would then loop. A client that forges this only gives up its own encryption.
   public let mayBeSecure: Bool
+  /// Whether `client` may be a load balancer that isn't trusted.
+  public let mayBeProxy: Bool
   private let head: ByteBuffer
 
   /// - Parameter received: the head as the client sent it.
   init(_ request: ForwardedRequest, received: MessageHead, from origin: Origin) {
     (head, client, isSecure) = (request.head, origin.client, origin.isSecure)
     mayBeSecure = origin.isSecure || origin.claimsHTTPS(in: received)
+    mayBeProxy = origin.hidesClient(in: received)
   }
 
   public var method: String { head.withUnsafeReadableBytes { String(decoding: $0.word(0), as: UTF8.self) } }

@@ -13,6 +13,8 @@ final class Origin {
   let fields: ByteBuffer
   /// A trusted proxy's `X-Forwarded-Host`.
   private(set) var forwardedHost: [UInt8]?
+  /// Whether a trusted proxy has stated this origin.
+  private var isStated: Bool = false
   private let local: IPAddress?
   private let port: Int
 
@@ -51,6 +53,7 @@ final class Origin {
       port = Int(number)
     }
     let origin = Origin(client: client, local: local, port: port, isSecure: isSecure)
+    origin.isStated = true
     if let host = items("x-forwarded-host").last, !host.isEmpty, (try? Router.host(in: host)) != nil {
       origin.forwardedHost = Array(host)
     }
@@ -65,6 +68,12 @@ final class Origin {
       field.value.forEachItem { if $0.spells("https") || $0.spells("wss") { isClaimed = true } }
     }
     return isClaimed
+  }
+
+  /// Whether a proxy that isn't trusted says that it calls for another client.
+  func hidesClient(in head: MessageHead) -> Bool {
+    for field in head.fields where field.name.spells("x-forwarded-for") { return !isStated }
+    return false
   }
 
   /// Some load balancers add the client's port.
