@@ -227,7 +227,7 @@ public struct MemberServer {
       do {
         try await Readiness.announce(replica, log: log) {
           try await move.waitForCutOver(replica, listen: listen)
-          try await bump.bumpWithFounders(replica)
+          try await bump.bumpWithFounders(replica, security: repair.security)
           if waitsForArchive { await archives.waitUntilBegun() }
           if let callsEnd { try await Task.sleep(until: callsEnd) }
           server.serve()

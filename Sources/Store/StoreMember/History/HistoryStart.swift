@@ -54,6 +54,9 @@ struct HistoryStart {
     var history: ClusterHistory = plan.history
     let standing: MemberStanding = MemberStanding(identity, history: history)
     var step: HistoryStartPlan.Step = plan.step
+    // A damaged last write may have been acknowledged, and a lone member has nobody to get it back from.
+    let hasLostWrite: Bool = recovered.droppedTail != nil && recovered.hasDoubtfulTail && !recovered.hasTornTail
+    if step == .proceed, hasLostWrite, isOriginal, plan.peers.isEmpty { step = .fork(.salvage) }
     if let url = plan.formerURL, await repair.runsOriginal(of: standing, at: url) {
       guard plan.peers.isEmpty else {
         throw StartFailure(HistoryAdvice(configuration).copy(of: identity.member, at: url))

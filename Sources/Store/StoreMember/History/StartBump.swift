@@ -1,6 +1,7 @@
 import Linux
 import Logging
 import MVCC
+import PeerTransport
 import Persistence
 import Primitives
 import Replica
@@ -38,27 +39,56 @@ struct StartBump {
     }
   }
 
-  /// Returns once the restored cluster has raised its revision.
-  func bumpWithFounders(_ replica: ReplicaService) async throws {
+  /// Returns once the restored cluster has raised its revision, or is known to do without.
+  func bumpWithFounders(_ replica: ReplicaService, security: PeerNetwork.Security?) async throws {
     guard case .founders(let restored, let used)? = try files.pendingBump() else { return }
     // A member that is not ready may have yet to learn that another founder has done it.
     guard await Readiness.wait(every: .milliseconds(2), until: { replica.status.isReady }) else {
       throw CancellationError()
     }
-    while amount != 0, replica.view.compactRevision.rawValue == restored {
-      let bump: Int64 = amount ?? RevisionBump.clearing(used, from: restored)
-      let command: [UInt8] = CommandBatch.bump(from: restored, to: restored &+ bump)
+    // A higher revision comes from another founder's bump, or from clients, who then depend on it.
+    if amount != 0, replica.view.revision.rawValue == restored, await allKnowBump(replica, security) {
+      try await bump(replica, from: restored, by: amount ?? RevisionBump.clearing(used, from: restored))
+    }
+    if replica.view.compactRevision.rawValue > restored {
+      // Earlier releases don't know the command. With a snapshot behind it, they never have to apply it.
+      await replica.withCore { $0.takeSnapshotSoon() }
+      report(replica.view.compactRevision)
+    }
+    // A full disk must not keep the member from serving. The next start then finds that nothing is left to do.
+    try? files.endBump()
+  }
+
+  /// Proposes the bump until it is applied. The first founder's command counts, and the others have no effect.
+  private func bump(_ replica: ReplicaService, from restored: Int64, by bump: Int64) async throws {
+    let command: [UInt8] = CommandBatch.bump(from: restored, to: restored &+ bump)
+    while replica.view.compactRevision.rawValue == restored {
       let outcome: Reply.Outcome? = await replica.ask(within: .seconds(5)) { token, sink in
         replica.submit(ProposalBatch(commands: command, tokens: [token], sink: sink))
       }
-      if case .applied? = outcome { break }
+      if case .applied? = outcome { return }
       try await Task.sleep(for: .milliseconds(100))
     }
-    // Earlier releases don't know the command. With a snapshot behind it, they never have to apply it.
-    await replica.withCore { $0.takeSnapshotSoon() }
-    // A full disk must not keep the member from serving. The next start then finds that nothing is left to do.
-    try? files.endBump()
-    report(replica.view.compactRevision)
+  }
+
+  /// Whether every member that runs can apply a bump. One that can't would go on with other revisions than its peers.
+  private func allKnowBump(_ replica: ReplicaService, _ security: PeerNetwork.Security?) async -> Bool {
+    let urls: [String] = replica.status.members.flatMap(\.peerURLs)
+    let earlier: String? = await withTaskGroup(of: String?.self) { group in
+      for url in urls {
+        group.addTask { await PeerInquiry.logEnd(at: url, security: security)?.knowsBump == false ? url : nil }
+      }
+      var found: String?
+      for await url in group { found = found ?? url }
+      return found
+    }
+    guard let earlier else { return true }
+    log.warning(
+      """
+      the member at {peer} runs an earlier release, so the revision stays as the restore left it. If this backup was \
+      restored before, restart all clients that watch or cache keys
+      """, metadata: ["peer": "\(earlier)"])
+    return false
   }
 
   private func report(_ revision: Revision) {

@@ -110,6 +110,7 @@ extension StoreConformance {
       try cluster.start(0)
       try expectAllKeys(cluster)
       #expect(cluster.log(of: 0).contains("acknowledged writes are lost") && exists("wal/dropped-tail-1", in: cluster))
+      #expect(try !ctl(cluster)(["get", "last", "-w", "fields"]).contains("\"Revision\" : 21\n"), "22 would be reused")
     }
 
     @Test("After a salvage, a lone member uses no revision again") func salvagedRevisions() throws {
