@@ -49,7 +49,7 @@ extension GRPCStatus {
     case .valueUnavailable: self.init(.unavailable, "etcdserver: this member can't read its data now")
     case .responseTooLarge:
       self.init(
-        .resourceExhausted, "etcdserver: the response is too large for this member's memory; any changes were applied")
+        .resourceExhausted, "etcdserver: the response is too large for this member's memory; nothing was changed")
     }
   }
 

@@ -58,12 +58,12 @@ public enum ApplyError: UInt8, Error, Hashable, Sendable {
   /// "corrupt cluster": the store takes no writes at all
   case corrupt
 
-  // The last two depend on the member, and say nothing about what a command changed.
+  // The last two depend on the member.
 
   /// A value is in a file that the reader may not wait for, or that can't be read; or the view is unloaded. A command that
   /// meets this may be applied in part: its member must stop (``ValueStore/hasLostValue``).
   case valueUnavailable
-  /// The response would not fit into the member's memory. A command is applied all the same.
+  /// The response would not fit into the member's memory. No command gives this: see `DeferredResponse`.
   case responseTooLarge
 }
 
@@ -75,6 +75,8 @@ public struct CommandResult: Sendable {
     /// The response message without its header. Protobuf fields may be concatenated, so the server
     /// writes the header (field 1) and these bytes after it.
     case encoded([UInt8])
+    /// The same, but too large to be built at once.
+    case deferred(DeferredResponse)
     case error(ApplyError)
   }
 

@@ -91,17 +91,32 @@ extension Root {
       if records > Self.boundedRecords { return false }
     }
 
-    var selection = try select(request, range, at: revision, current: current, limit: limit, bounds.readsFiles)
-    let more = selection.records.count > limit
-    if more { selection.records.removeLast(selection.records.count - limit) }
+    let selection = try selection(request, current: current, readsFiles: bounds.readsFiles, sortLimit: responseLimit)
     let size = selection.records.reduce(16) { $0 + $1.encodedSize(keysOnly: request.keysOnly) + 11 }
     if size > bounds.bytes { return false }
     output.reserve(size)
     for record in selection.records {
       try append(record, keysOnly: request.keysOnly, readsFiles: bounds.readsFiles, to: &output)
     }
-    RangeResponse.appendTail(more: more, count: Int64(selection.count), to: &output)
+    RangeResponse.appendTail(more: selection.more, count: Int64(selection.count), to: &output)
     return true
+  }
+
+  /// What the `RangeResponse` to a request holds.
+  ///
+  /// - Parameter sortLimit: the most bytes of external values that a sort by value may load.
+  func selection(
+    _ request: RangeRequest, current: Int64, readsFiles: Bool = true, sortLimit: Int = .max
+  ) throws(ApplyError) -> (records: [Record], more: Bool, count: Int) {
+    let revision = try readableRevision(request.revision, current: current)
+    if request.range.isSingleKey {
+      guard let found = record(request.key, at: revision) else { return ([], false, 0) }
+      return (!request.countOnly && request.filtersPass(found) ? [found] : [], false, 1)
+    }
+    let limit = request.limit > 0 ? Int(clamping: request.limit) : Int.max
+    let (records, count) = try select(
+      request, request.range, at: revision, current: current, limit: limit, readsFiles, sortLimit)
+    return records.count > limit ? (Array(records[..<limit]), true, count) : (records, false, count)
   }
 
   /// Appends a record to a `RangeResponse`.
@@ -156,7 +171,8 @@ extension Root {
   /// The records that a request with filters, an order or an old revision selects, in the order
   /// asked for, and at least one more than `limit` if there are more.
   private func select(
-    _ request: RangeRequest, _ range: KeyRange, at revision: Int64, current: Int64, limit: Int, _ readsFiles: Bool
+    _ request: RangeRequest, _ range: KeyRange, at revision: Int64, current: Int64, limit: Int, _ readsFiles: Bool,
+    _ sortLimit: Int
   ) throws(ApplyError) -> (records: [Record], count: Int) {
     var records: [Record] = []
     // The limit cuts what is read, in the order of keys, unless filters or an order stand in
@@ -193,7 +209,7 @@ extension Root {
     case .key:
       if order == .descending { records.reverse() }
     case .version, .createRevision, .modRevision, .value:
-      try sort(&records, by: request.sortTarget, isDescending: order == .descending, readsFiles)
+      try sort(&records, by: request.sortTarget, isDescending: order == .descending, readsFiles, sortLimit)
     default:
       break
     }
@@ -215,9 +231,10 @@ extension Root {
   /// Sorts records that stand in the order of their keys. Equal ones stay in that order, whatever
   /// the direction, so that all members answer alike; etcd leaves it open.
   private func sort(
-    _ records: inout [Record], by target: RangeRequest.SortTarget, isDescending: Bool, _ readsFiles: Bool
+    _ records: inout [Record], by target: RangeRequest.SortTarget, isDescending: Bool, _ readsFiles: Bool,
+    _ sortLimit: Int
   ) throws(ApplyError) {
-    if target == .value { return try sortByValue(&records, isDescending: isDescending, readsFiles) }
+    if target == .value { return try sortByValue(&records, isDescending: isDescending, readsFiles, sortLimit) }
     var decorated = records.enumerated().map {
       (number: $0.element.number(target), place: $0.offset, record: $0.element)
     }
@@ -229,9 +246,11 @@ extension Root {
   }
 
   /// External values are all in memory meanwhile, so together they count as a response.
-  private func sortByValue(_ records: inout [Record], isDescending: Bool, _ readsFiles: Bool) throws(ApplyError) {
+  private func sortByValue(_ records: inout [Record], isDescending: Bool, _ readsFiles: Bool, _ sortLimit: Int)
+    throws(ApplyError)
+  {
     let size = records.reduce(0) { $0 + ($1.isExternal ? $1.encodedSize : 0) }
-    if size > responseLimit { throw .responseTooLarge }
+    if size > sortLimit { throw .responseTooLarge }
     var loaded: [UInt8] = []
     var starts: [Int] = []
     for record in records {

@@ -24,6 +24,7 @@ extension Store {
     newEvents &+= root.events.count &- eventsBefore
     appliedIndex = index
     applied.events.through = revision
+    if !unpinnedResponses.isEmpty { pinDeferredResponses() }
     return applied
   }
 
@@ -55,6 +56,7 @@ extension Store {
             body = try perform(command, term, wantsResults, &applied.leaseEffects)
           }
         } catch {
+          responseGaps = []
           body = .error(error)
         }
         if wantsResults {
@@ -75,10 +77,8 @@ extension Store {
       let request: PutRequest = try decode(command.body)
       let previous = try put(request)
       guard wantsResults, request.wantsPrevious, let previous else { return .empty }
-      if previous.encodedSize > responseLimit { throw .responseTooLarge }
       var output: [UInt8] = []
-      output.reserveCapacity(previous.encodedSize + 11)
-      try root.withEncoding(of: previous) { PutResponse.append(encodedPrevious: $0, to: &output) }
+      try appendPrevious(ofPut: previous, to: &output)
       return response(output)
 
     case .deleteRange:
@@ -126,22 +126,13 @@ extension Store {
       try checkpointLeases(command.body, &effects)
       return .empty
 
+    case .bump:
+      try bumpRevision(command.body)
+      return .empty
+
     default:
       throw .unsupportedCommand
     }
-  }
-
-  /// The most bytes of the response that is being built.
-  @inline(__always) var responseLimit: Int {
-    responseBytesLeft > -Limits.responseOverdraftBytes
-      ? max(responseBytesLeft, Limits.leastResponseBytes) : Limits.smallResponseBytes
-  }
-
-  @inline(__always)
-  private func response(_ output: [UInt8]) -> CommandResult.Body {
-    responseBytesLeft &-= output.count
-    responseBytesSincePublish &+= output.count
-    return .encoded(output)
   }
 
   @inline(__always)

@@ -5,7 +5,7 @@ import Primitives
 /// What a deletion has removed.
 struct DeletedKeys {
   var count: Int = 0
-  /// The records for `prev_kv` in the order of keys, as far as a response can hold them. Valid until the next maintenance.
+  /// The records for `prev_kv` in the order of keys. Valid until the next maintenance.
   var previous: [Record] = []
   /// The bytes that the previous records of all deleted keys would take in a response.
   var previousBytes: Int = 0
@@ -23,7 +23,7 @@ extension Store {
       deleted.count += 1
       guard wantsPrevious else { return }
       deleted.previousBytes += record.encodedSize + 11
-      if deleted.previousBytes <= responseLimit { deleted.previous.append(record) }
+      deleted.previous.append(record)
     }
     if range.isSingleKey {
       guard let record = root.liveRecord(range.key) else { return deleted }
@@ -54,17 +54,6 @@ extension Store {
       tombstones.removeAll(keepingCapacity: true)
     }
     return deleted
-  }
-
-  func appendDeleteRange(_ deleted: DeletedKeys, to output: inout [UInt8]) throws(ApplyError) {
-    DeleteRangeResponse.append(deleted: Int64(deleted.count), to: &output)
-    guard deleted.previousBytes > 0 else { return }
-    let size: Int = deleted.previousBytes + 16
-    if output.count + size > responseLimit { throw .responseTooLarge }
-    output.reserve(size)
-    for record in deleted.previous {
-      try root.withEncoding(of: record) { DeleteRangeResponse.append(encodedPrevious: $0, to: &output) }
-    }
   }
 
   /// Deletes the key of a live record that is attached to no lease any more.

@@ -33,7 +33,6 @@ extension Store {
     try run(request, &path, &changes, wantsResults, &output)
     if counts.puts &+ counts.deletions &- before > 1 { counts.transactions &+= 1 }
     if changes.any { root.revision = changes.revision }
-    if changes.isResponseTooLarge { throw .responseTooLarge }
   }
 
   // MARK: Transactions
@@ -42,8 +41,6 @@ extension Store {
     /// The revision of everything that the transaction changes.
     var revision: Int64
     var any = false
-    /// The response was given up. The other operations run all the same, as on the members that build none.
-    var isResponseTooLarge = false
     /// What a read within the transaction reports as the newest revision.
     var current: Int64 { any ? revision : revision &- 1 }
   }
@@ -56,61 +53,50 @@ extension Store {
     let isSuccess = path.take()
     if wantsResults { TxnResponse.append(succeeded: isSuccess, to: &output) }
     for operation in txn.branch(isSuccess) {
-      guard wantsResults, !changes.isResponseTooLarge else {
-        try runSilently(operation, &path, &changes, &output)
-        continue
-      }
-      do throws(ApplyError) {
+      if wantsResults {
         try runAndRespond(operation, &path, &changes, &output)
-      } catch {
-        guard error == .responseTooLarge else { throw error }
-        changes.isResponseTooLarge = true
+      } else {
+        try runSilently(operation, &path, &changes, &output)
       }
     }
   }
 
   /// Runs one operation and appends its response.
-  ///
-  /// - Throws: `.responseTooLarge` only after the operation has made its changes.
   @inline(__always)
   private func runAndRespond(
     _ operation: RequestOp, _ path: inout BranchPath, _ changes: inout TransactionChanges, _ output: inout [UInt8]
   ) throws(ApplyError) {
-    let response = output.beginMessage(field: TxnResponse.responsesField)
+    let response = beginMessage(field: TxnResponse.responsesField, in: &output)
     switch operation.request {
     case .range(let request):
-      let content = output.beginMessage(field: ResponseOp.Field.range)
+      let content = beginMessage(field: ResponseOp.Field.range, in: &output)
       output.appendRevisionHeader(changes.current)
-      let limit = ReadLimit(bytes: responseLimit &- output.count, isBrief: false, readsFiles: true)
-      guard try root.range(request, current: changes.current, into: &output, limit) else { throw .responseTooLarge }
-      output.endMessage(content)
+      try appendRange(request, current: changes.current, to: &output)
+      end(content, in: &output)
     case .put(let request):
       let previous = try put(request, at: changes.revision)
       changes.any = true
-      let content = output.beginMessage(field: ResponseOp.Field.put)
+      let content = beginMessage(field: ResponseOp.Field.put, in: &output)
       output.appendRevisionHeader(changes.revision)
-      if request.wantsPrevious, let previous {
-        try root.withEncoding(of: previous) { PutResponse.append(encodedPrevious: $0, to: &output) }
-      }
-      output.endMessage(content)
+      if request.wantsPrevious, let previous { try appendPrevious(ofPut: previous, to: &output) }
+      end(content, in: &output)
     case .deleteRange(let request):
       let deleted = deleteRange(request.range, at: changes.revision, wantsPrevious: request.wantsPrevious)
       if !deleted.isEmpty { changes.any = true }
-      let content = output.beginMessage(field: ResponseOp.Field.deleteRange)
+      let content = beginMessage(field: ResponseOp.Field.deleteRange, in: &output)
       output.appendRevisionHeader(changes.current)
       try appendDeleteRange(deleted, to: &output)
-      output.endMessage(content)
+      end(content, in: &output)
     case .txn(let nested):
-      let content = output.beginMessage(field: ResponseOp.Field.txn)
+      let content = beginMessage(field: ResponseOp.Field.txn, in: &output)
       // A nested transaction's header is there and empty, as in etcd.
       output.append(field: 1, encoded: .none)
       try run(nested, &path, &changes, true, &output)
-      output.endMessage(content)
+      end(content, in: &output)
     case .none:
       break
     }
-    output.endMessage(response)
-    if output.count > responseLimit { throw .responseTooLarge }
+    end(response, in: &output)
   }
 
   /// Runs one operation on a member that has nobody to answer.

@@ -104,6 +104,10 @@ public final class Store {
   var eviction = Eviction()
   /// Bytes that the responses to the entry that is being applied may still take: all are in memory at once.
   var responseBytesLeft = Limits.maximumResponseBytes
+  /// The gaps of the response that is being built; empty between commands.
+  var responseGaps: [ResponseGap] = []
+  /// The deferred responses of the entry that is being applied; empty between entries.
+  var unpinnedResponses: [DeferredResponse] = []
 
   /// An empty store at revision 1.
   public convenience init() {
@@ -140,6 +144,11 @@ public final class Store {
   public func publish() -> StoreView {
     responseBytesSincePublish = 0
     bytesAtPublish = memoryBytes
+    return publishForResponses()
+  }
+
+  /// Like `publish`, but the store's owner still counts the growth since the last view that readers got.
+  func publishForResponses() -> StoreView {
     root.isMemoryTight = arena.allocatedBytes >= arena.spillBytes
     if let newest = views.last, newest.appliedIndex == appliedIndex, compactionEpoch < arena.epoch,
       newest.root.isSame(as: root)

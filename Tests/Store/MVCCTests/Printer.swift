@@ -20,6 +20,7 @@ enum Printer {
     switch result.body {
     case .empty: return "revision \(result.revision)"
     case .error(let error): return "error: \(error)"
+    case .deferred(let response): return "deferred: \(response.size) bytes"
     case .encoded(let bytes):
       var lines = ["revision \(result.revision)"]
       bytes.withUnsafeBytes { bytes in

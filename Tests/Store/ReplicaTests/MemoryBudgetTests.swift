@@ -165,18 +165,20 @@ import Testing
     #expect(error.map { "\($0)" }?.contains("value files can't be written") == true)
   }
 
-  @Test("A transaction whose response is too large gets an error, and its writes are applied")
+  @Test("A transaction whose response is too large is applied, and answered from the store")
   func largeResponse() throws {
     let cluster = try member { $0.responseBytes = 100_000 }
     put(0, to: cluster)
     let get = [0x12, 9, 0x0a, 7, 0x0a, 5 as UInt8].appending("key-0")
     let write = [0x12, 7, 0x12, 5, 0x0a, 3 as UInt8].appending("new")
     let reply = submit(.txn, to: cluster) { $0 += repeatElement(get, count: 120).joined() + write }
-    guard case .applied(let result, _) = reply?.outcome, case .error(.responseTooLarge) = result.body else {
+    guard case .applied(let result, _) = reply?.outcome, case .deferred(let response) = result.body else {
       Issue.record("\(String(describing: reply))")
       return
     }
     #expect(cluster.cores[0].view.keyCount == 2)
+    deleteAndCompact(cluster)
+    #expect(try response.encoded().count == response.size && response.size > 120_000)
   }
 }
 

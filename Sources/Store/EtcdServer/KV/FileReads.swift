@@ -22,7 +22,7 @@ final class FileReads {
     var bytes: [UInt8] = []
     var isMore: Bool = false
     /// The pager, positioned after this piece.
-    var rest: RangePager
+    var rest: any ResponsePager
   }
 
   private struct Read {
@@ -48,7 +48,7 @@ final class FileReads {
 
   /// Makes a pager's next piece: at once if the view has no external values.
   func nextPiece(
-    of pager: RangePager, in view: StoreView, byteLimit: Int, done: @escaping (Result<Piece, ApplyError>) -> Void
+    of pager: any ResponsePager, in view: StoreView, byteLimit: Int, done: @escaping (Result<Piece, ApplyError>) -> Void
   ) {
     let make: @Sendable () -> Piece = {
       var (rest, bytes) = (pager, [UInt8]())

@@ -16,6 +16,7 @@ final class KVService {
   private let front: any ReplicaFront
   private let responder: Responder
   private let proposals: ProposalBatcher
+  private let admission: WriteAdmission
   private let replica: ReplicaRequests
   private let maxTxnOperations: Int
   /// Writes over the quota that wait for the NOSPACE alarm. While there are any, the alarm is being proposed.
@@ -30,6 +31,13 @@ final class KVService {
     proposals = context.proposals
     replica = context.replica
     maxTxnOperations = context.settings.maxTxnOperations
+    admission = WriteAdmission(context)
+    proposals.onDeferred = { [unowned self] call, response, revision, term in
+      guard admission.canSend(response.size, to: call, isApplied: true) else {
+        return responder.fail(call, WriteAdmission.outgrown)
+      }
+      largeReads.answer(call, with: response, revision, term)
+    }
   }
 
   func handle(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) {
@@ -64,6 +72,10 @@ final class KVService {
       responder.fail(call, error)
     } else if exceedsQuota(message) {
       refuseForQuota(call)
+    } else if request.wantsPrevious,
+      let refusal = admission.refusal(ofPrevious: KeyRange(key: request.key, rangeEnd: .none), for: call)
+    {
+      responder.fail(call, refusal)
     } else {
       proposals.propose(.put, request, message, for: call, caller)
     }
@@ -72,6 +84,9 @@ final class KVService {
   private func deleteRange(_ call: Call, _ message: UnsafeRawBufferPointer, _ caller: Caller) throws(WireError) {
     let request = try DeleteRangeRequest(message)
     if let error = request.check() { return responder.fail(call, error) }
+    if request.wantsPrevious, let refusal = admission.refusal(ofPrevious: request.range, for: call) {
+      return responder.fail(call, refusal)
+    }
     proposals.propose(.deleteRange, request, message, for: call, caller)
   }
 
@@ -81,6 +96,7 @@ final class KVService {
       responder.fail(call, error)
     } else if !StoreView.isReadOnly(request) {
       if exceedsQuota(message), request.hasPuts { return refuseForQuota(call) }
+      if let refusal = admission.refusal(of: request, message, for: call) { return responder.fail(call, refusal) }
       proposals.propose(.txn, request, message, for: call, caller)
     } else if request.isSerializable {
       reads.readSerializable(request, for: call, caller)

@@ -13,14 +13,18 @@ import Primitives
 /// A gRPC message begins with its length, so a Range is measured first, also in steps. Sorted ranges and transactions
 /// can't be cut into pieces and go to `BackgroundJobs`. Whatever may need a value file is encoded by `FileReads`.
 ///
+/// The response to a write comes here too if the store has deferred it. It is sent like a Range, and is never refused.
+///
 /// Every request has been authorized before it comes here.
 final class LargeReads {
   /// A range on its way to a client.
   private final class Transfer {
     let call: Call
     let view: StoreView
+    /// The revision and the term of the response's header.
+    let revision: Revision
     let term: Term
-    var pager: RangePager
+    var pager: any ResponsePager
     let begun = Instant.now
     /// When the last piece was taken.
     var lastProgress = Instant.now
@@ -32,8 +36,9 @@ final class LargeReads {
     /// The next piece, if `FileReads` has made it.
     var piece: FileReads.Piece?
 
-    init(_ call: Call, _ view: StoreView, _ term: Term, _ pager: RangePager) {
+    init(_ call: Call, _ view: StoreView, _ term: Term, _ pager: any ResponsePager, revision: Revision? = nil) {
       self.call = call
+      self.revision = revision ?? view.revision
       self.view = view
       self.term = term
       self.pager = pager
@@ -97,6 +102,16 @@ final class LargeReads {
       return answerInBackground(request, for: call, from: view, term)
     }
     start(Transfer(call, view, term, try view.pager(request)))
+  }
+
+  /// Answers a write that the store has applied at `revision`.
+  func answer(_ call: Call, with response: DeferredResponse, _ revision: Revision, _ term: Term) {
+    if call.connection.takesParts {
+      return start(Transfer(call, response.view, term, response.pager(), revision: revision))
+    }
+    backgroundJobs.run(
+      BackgroundJob(
+        isWanted: { call.isOpen }, make: { try response.encoded() }, done: { self.send($0, to: call, revision, term) }))
   }
 
   /// Answers a Range, a RangeStream or a read-only Txn with one message, which another thread encodes.
@@ -208,7 +223,7 @@ final class LargeReads {
 
   /// Ends a transfer's call. A Range may be in the middle of its message, where no status can follow.
   private func fail(_ call: Call, _ status: GRPCStatus) {
-    guard call.method == .range else { return responder.fail(call, status) }
+    guard call.method != .rangeStream else { return responder.fail(call, status) }
     call.connection.abort(call.stream)
     responder.countEnd(call, status.code)
   }
@@ -232,11 +247,13 @@ final class LargeReads {
     transfer.lastProgress = .now
     // The gateway reports at once that a piece was written, which must not start the next from within this one.
     transfer.isSending = true
-    let isMore = call.method == .range ? sendPart(of: transfer, room) : sendMessage(of: transfer, room)
+    let isMore = call.method == .rangeStream ? sendMessage(of: transfer, room) : sendPart(of: transfer, room)
     transfer.isSending = false
     guard isMore else {
       transfers[call.key] = nil
-      responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: transfer.begun))
+      if call.method == .range || call.method == .rangeStream {
+        responder.metrics.requestTimes.recordRange(nanoseconds: Instant.now.nanoseconds(since: transfer.begun))
+      }
       return responder.finish(call)
     }
     if transfer.isScheduled { return }
@@ -289,7 +306,7 @@ final class LargeReads {
     let call = transfer.call
     if !transfer.hasBegun {
       guard let size = transfer.pager.measure(records: EtcdServerLimits.rangeMeasuredKeys) else { return true }
-      let header = responder.encodedHeader(transfer.view.revision, transfer.term)
+      let header = responder.encodedHeader(transfer.revision, transfer.term)
       guard responder.beginResponse(call, head: header, bodySize: size) else {
         transfers[call.key] = nil
         return true

@@ -20,6 +20,9 @@ final class ProposalBatcher {
     let interceptor: Interceptor?
   }
 
+  /// Sends a response that the store has deferred. Set once, by `KVService`.
+  var onDeferred: (Call, DeferredResponse, Revision, Term) -> Void = { _, _, _, _ in }
+
   private let front: any ReplicaFront
   private let sink: LoopSink
   private let responder: Responder
@@ -138,6 +141,7 @@ final class ProposalBatcher {
       switch result.body {
       case .empty: responder.respond(proposal.call, result.revision, term, body: [])
       case .encoded(let bytes): responder.respond(proposal.call, result.revision, term, body: bytes)
+      case .deferred(let response): onDeferred(proposal.call, response, result.revision, term)
       case .error(let error):
         recordDuration(of: proposal, isOK: false, at: now)
         return responder.fail(proposal.call, GRPCStatus(error))

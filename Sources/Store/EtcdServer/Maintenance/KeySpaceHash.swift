@@ -15,7 +15,7 @@ final class KeySpaceHash {
   private let view: StoreView
   private let hashedRevision: Revision
   private let compactRevision: Revision
-  private var pager: RangePager
+  private var pager: any ResponsePager
   private var checksum: UInt32 = 0
 
   /// - Parameter revision: zero for the current one.

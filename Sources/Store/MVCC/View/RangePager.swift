@@ -15,8 +15,15 @@ extension StoreView {
   }
 }
 
+/// Makes a large response piece by piece. ``RangePager`` describes the methods.
+public protocol ResponsePager: Sendable {
+  mutating func measure(records: Int) -> Int?
+  mutating func countKeys(lookingAt records: Int) -> Bool
+  mutating func next(byteLimit: Int, into output: inout [UInt8]) -> Bool
+}
+
 /// The pieces of one large range. Holds the view until it is done with.
-public struct RangePager: Sendable {
+public struct RangePager: ResponsePager {
   private let view: StoreView
   /// Where the next piece begins.
   private var key: [UInt8]
