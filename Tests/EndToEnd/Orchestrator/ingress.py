@@ -579,7 +579,13 @@ def begin():
         eventually("an unknown program has the port", lambda: "IngressPortTaken" in warnings("first") & warnings("a"))
         cluster.apply("Pod", "listener", spec={"nodeName": "a", "hostNetwork": True, "containers": [container]})
         eventually("the pod has it", lambda: "IngressPortTaken" in warnings("listener"))
-    eventually("the Ingress has it", lambda: "IngressPortConflict" in warnings("first") & warnings("listener"))
+    # The port is free, as during a restart of the pod. It stays free for a while after the pod's deletion too.
+    deleted = time.monotonic()
+    cluster.call("DELETE", PATHS["Pod"] + "/listener?gracePeriodSeconds=0")
+    eventually("the Ingress has it", lambda: "80=held" in str(cluster.get("Node", "a")))
+    assert time.monotonic() - deleted > 3, "the pod's replacement gets no time to listen"
+    cluster.apply("Pod", "listener", spec={"nodeName": "a", "hostNetwork": True, "containers": [container]})
+    eventually("a later pod can't listen", lambda: "IngressPortConflict" in warnings("first") & warnings("listener"))
     cluster.call("DELETE", PATHS["Pod"] + "/listener?gracePeriodSeconds=0")
     cluster.apply("Service", "late", spec={"type": "LoadBalancer", "ports": [{"port": 80}]})
     eventually("a later load balancer waits", lambda: "SyncLoadBalancerFailed" in warnings("late"))

@@ -129,12 +129,18 @@ public struct IngressServer: Sendable {
     var retry: Task<Void, any Error>?
     var recording: (ports: IngressPorts, task: Task<Void, Never>)?
     var (isStarted, needsPorts, isHandedOver) = (false, false, false)
+    let hold: PodPortHold? = nodeName.map { PodPortHold(nodeName: $0, client: client, log: log) }
+    var taken: Set<Int> = []
     for await event in events {
       switch event {
       case .loaded(let needs):
         needsPorts = needs
         if !needs { log.info("there is no Ingress to serve: the ports are left free") }
-        if !isStarted { successors = await takeOver(&ports, needsPorts: needs, sink) }
+        if !isStarted {
+          if needs { taken = await hold?.formerlyTakenPorts() ?? [] }
+          let held: Set<Int> = await hold?.heldPorts(among: taken) ?? []
+          successors = await takeOver(&ports, needsPorts: needs, except: held, sink)
+        }
         isStarted = true
       case .successor(let connection):
         await ports.setAccepting(false)
@@ -145,7 +151,9 @@ public struct IngressServer: Sendable {
       if isHandedOver { break }
       retry.take()?.cancel()
       if !needsPorts { await ports.close() }
-      let isServing = needsPorts ? await ports.open() : true
+      let held: Set<Int> = await hold?.heldPorts(among: taken) ?? []
+      let isServing = needsPorts ? await ports.open(except: held) : true
+      taken = Set(ports.failedPorts.map(\.number))
       await handover?.keep(ports.descriptors)
       if case let own = record(of: ports), own != recording?.ports {
         let task = Task { [previous = recording?.task] in
@@ -170,12 +178,12 @@ public struct IngressServer: Sendable {
   }
 
   private func takeOver(
-    _ ports: inout ProxyPorts, needsPorts: Bool, _ sink: AsyncStream<Event>.Continuation
+    _ ports: inout ProxyPorts, needsPorts: Bool, except held: Set<Int>, _ sink: AsyncStream<Event>.Continuation
   ) async -> (any DispatchSourceRead)? {
     guard let handover else { return nil }
     let inheritance = await handover.inherit()
     if inheritance.isUnanswered { log.warning("the process at the handover socket did not hand over its ports") }
-    if needsPorts { _ = await ports.open(inherited: inheritance.descriptors) }
+    if needsPorts { _ = await ports.open(inherited: inheritance.descriptors, except: held) }
     do { return try handover.complete(inheritance) { sink.yield(.successor($0)) } } catch {
       log.warning(
         "cannot open the handover socket, so a new process cannot take over the ports: {error}",

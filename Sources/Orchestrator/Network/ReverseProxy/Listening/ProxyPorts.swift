@@ -61,12 +61,15 @@ public struct ProxyPorts {
 
   /// Opens the ports that are not open, and returns whether all are now.
   ///
-  /// - Parameter inherited: a predecessor's sockets. They stay the caller's.
-  public mutating func open(inherited: [CInt] = []) async -> Bool {
+  /// - Parameters:
+  ///   - inherited: a predecessor's sockets. They stay the caller's.
+  ///   - held: ports that count as another program's even while they are free.
+  public mutating func open(inherited: [CInt] = [], except held: Set<Int> = []) async -> Bool {
     for index in slots.indices where slots[index].open == nil {
       let port = slots[index].port
       do {
         let given = inherited.first(where: port.isServed)
+        if given == nil, held.contains(port.number) { throw IOError(errnoCode: EADDRINUSE, reason: "listen") }
         let descriptor = try given.map { try check(fcntl($0, F_DUPFD_CLOEXEC, 0)) } ?? Self.listen(on: port)
         slots[index].open = (descriptor, try await server.accept(on: descriptor, isTLS: port.isTLS))
         slots[index].problem = ""
