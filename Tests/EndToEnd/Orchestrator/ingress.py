@@ -579,7 +579,9 @@ def begin():
         eventually("an unknown program has the port", lambda: "IngressPortTaken" in warnings("first") & warnings("a"))
         cluster.apply("Pod", "listener", spec={"nodeName": "a", "hostNetwork": True, "containers": [container]})
         eventually("the pod has it", lambda: "IngressPortTaken" in warnings("listener"))
-    # The port is free, as during a restart of the pod. It stays free for a while after the pod's deletion too.
+    # The port is free, as during a restart of the pod, for longer than the Ingress pauses between two attempts.
+    time.sleep(3)
+    assert "80=failed" in str(cluster.get("Node", "a")), "the Ingress takes the port of a pod that restarts"
     deleted = time.monotonic()
     cluster.call("DELETE", PATHS["Pod"] + "/listener?gracePeriodSeconds=0")
     eventually("the Ingress has it", lambda: "80=held" in str(cluster.get("Node", "a")))
