@@ -1,4 +1,5 @@
 import Linux
+import StoreMember
 
 // Which process runs in which data directory, by the lock that it has open.
 
@@ -9,9 +10,11 @@ extension DataDirectory {
     return openFiles(of: pid).first { $0.hasSuffix(suffix) }.map { String($0.dropLast(suffix.count)) }
   }
 
-  /// The process of the stand-alone member that runs in a directory, whose path has no links.
+  /// The process of the stand-alone member that runs in a directory.
   public static func member(in directory: String) -> Int32? {
-    Disk.names(in: "/proc").compactMap { Int32($0) }.first { openFiles(of: $0).contains(directory + "/LOCK") }
+    let log: String = (try? StoreLogPlace.directory(of: directory)) ?? directory + "/wal"
+    let lock: String = resolved(log) + "/LOCK"
+    return Disk.names(in: "/proc").compactMap { Int32($0) }.first { openFiles(of: $0).contains(lock) }
   }
 
   private static func openFiles(of pid: Int32) -> [String] {

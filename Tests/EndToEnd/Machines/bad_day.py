@@ -30,11 +30,6 @@ def command(host: Host, *words: str) -> str:
 
 
 class BadDay(Day):
-    def check_verdict(self, text: str, without: Host | None = None) -> None:
-        # The verdict of 0.2.4 is wrong on joined machines.
-        if self.cluster.build is self.newer:
-            super().check_verdict(text, without)
-
     def run(self) -> None:
         print(HEADING)
         older = self.cluster.build

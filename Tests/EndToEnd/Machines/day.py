@@ -164,6 +164,7 @@ class Day:
             for host in self.cluster.hosts:
                 old = {part: host.part(part) for part in PARTS}
                 build.install(host.machine)
+                host.martlet("check-restart", "--pid", *map(str, host.part("up")))
                 if (status := host.stop(signal.SIGTERM)) != 0:
                     raise Failure(f"`martlet up` on {host} ended with {status}")
                 host.up()

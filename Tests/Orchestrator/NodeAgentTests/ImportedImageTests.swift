@@ -39,7 +39,7 @@ import Testing
     defer { withExtendedLifetime(registry) {} }
     let (name, imported) = try importImage(as: registry, label: "old")
     let pulled = try await pull(name)
-    #expect(pulled.isPulled && pulled.id != imported.id)
+    #expect(pulled.reasonForImport == nil && pulled.id != imported.id)
     #expect(try node.store.find(name.description)?.id == pulled.id)
     #expect(try node.store.find(imported.repositoryDigest)?.isPulled == false)
   }

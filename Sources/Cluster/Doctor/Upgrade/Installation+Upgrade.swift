@@ -26,7 +26,7 @@ extension Installation {
 
   /// A stand-alone member is checked by a process of its own, which takes on the member's environment and folder.
   private func memberUpgrade() throws -> [Finding] {
-    guard try Self.isPresent(directory + "/LOCK"), let member = DataDirectory.member(in: directory) else {
+    guard try Self.isPresent(directory + "/snap"), let member = DataDirectory.member(in: directory) else {
       throw notRunning("a member")
     }
     let lines: Data = try SystemProgram("/proc/self/exe").output(["check-restart", "--pid=\(member)", "--list-changes"])
