@@ -4,7 +4,6 @@ import Foundation
 import Linux
 import Machines
 import Primitives
-import StoreMember
 import Supervisor
 
 extension ServiceFlags {
@@ -62,12 +61,15 @@ extension ServiceFlags {
   }
 
   private func report() {
-    if !dropped.isEmpty { printNow("martlet: the service no longer has: \(Self.text(of: dropped))") }
+    if !dropped.isEmpty { printNow("martlet: the service drops its former values of: \(Self.text(of: dropped))") }
     guard !kept.isEmpty else { return }
     printNow("martlet: the service keeps its other flags (--\(Self.unsetName) removes one): \(Self.text(of: kept))")
   }
 
+  /// Only the names, because a value may hold a secret, and the output may go to a log.
   private static func text(of flags: [Flag]) -> String {
-    flags.flatMap(\.words).map(\.shellWord).joined(separator: " ")
+    var names: [String] = []
+    names.merge(flags.map { $0.title == $0.name ? "--" + $0.name : $0.title }, most: .max)
+    return names.joined(separator: ", ")
   }
 }
