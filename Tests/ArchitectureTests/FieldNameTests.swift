@@ -42,7 +42,7 @@ import Testing
     "unified.cpu.weight", "process.cwd",
     "process.env", "linux.devices", "linux.resources", "resources.devices",
     "rootfs.diff_ids", "platform.os", "platform.architecture", "user.additionalGids", "memory.limit", "cpu.shares",
-    "cpu.quota", "cpu.period", "config.Volumes", "process.user",
+    "cpu.quota", "cpu.period", "config.Volumes", "config.digest", "process.user",
     // User namespaces, CNI, and containerd's verbose statuses
     "Config.Name", "cni.confDir", "cni.useInternalLoopback", "imageSpec.config", "ip4.ip", "ip6.ip",
     "linux.gidMappings", "linux.namespaces", "linux.uidMappings", "memory.swap", "root.path",
