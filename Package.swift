@@ -268,7 +268,7 @@ folder("Sources/Cluster") {
   library("Machines", strict + unoptimized)
     .uses("ClusterPlan Diagnostics EtcdMessages EtcdProto EtcdTransport HTTP1Client KubeAPI KubeClient Linux NodeAgent")
     .uses("PKI Primitives TextFiles ClusterDNS NodeNetwork ClusterSettings SnapshotStorage ArgumentParser Crypto")
-    .uses("Logging SwiftProtobuf X509 SwiftASN1 RequestHandlers NIOCore NIOSSL TLSTrust StoreMember")
+    .uses("Logging SwiftProtobuf X509 SwiftASN1 RequestHandlers NIOCore NIOSSL TLSTrust")
     .uses("StoreMember Replica Persistence HostEnvironment")
   library("Supervisor", looseImports + unoptimized)
     .uses("CLinux ClusterPlan Controllers Diagnostics HTTP1Client Images KubeAPI KubeClient Linux Machines Netfilter")
