@@ -207,7 +207,15 @@ struct ManifestSync: Sendable {
     guard failures.isEmpty else { return }
     let others: [ManifestInventory.Entry] = hasLeftovers ? try await inventory.others() : []
     var pending: Set<ManifestReference> = []
-    for reference in record.leftovers.reversed() {
+    var staying: [ManifestReference] = wanted + others.flatMap(\.objects)
+    // Namespaces and definitions come last, because they stay with any of their objects that stays.
+    let leftovers: [ManifestReference] = record.leftovers.reversed()
+    for reference in leftovers.filter({ !$0.isPrerequisite }) + leftovers.filter(\.isPrerequisite) {
+      // An object that can't be pruned now may turn out to be one that stays.
+      if reference.isPrerequisite, !failures.isEmpty {
+        pending.insert(reference)
+        continue
+      }
       do {
         guard let type = try await resourceType(of: reference.kind) else { continue }
         let isSame: (ManifestReference) -> Bool = { $0.isSame(as: reference, isNamespaced: type.isNamespaced) }
@@ -219,8 +227,9 @@ struct ManifestSync: Sendable {
           held.append(
             "\(file): \(reference) is not pruned while \(file) on \(twin.machine) has it. If that machine is gone, "
               + "run: kubectl -n \(ManifestRecord.namespace) delete configmap \(twin.name)")
-        } else if holders.isEmpty {
-          try await prune(reference, of: type, beside: wanted + others.flatMap(\.objects))
+        } else if holders.isEmpty, let reason = try await prune(reference, of: type, beside: staying) {
+          kept.append("\(file): \(reference) is not pruned, because \(reason)")
+          staying.append(reference)
         }
       } catch let error as StatusError {
         pending.insert(reference)
@@ -233,21 +242,30 @@ struct ManifestSync: Sendable {
     try await save(new)
   }
 
-  /// - Parameter wanted: the objects of all files on all machines.
+  /// - Parameter staying: the objects of all files on all machines, and those that this pruning keeps.
+  /// - Returns: why the object stays; nil if it is gone, or isn't this file's any more.
   private mutating func prune(
-    _ reference: ManifestReference, of type: ResourceType, beside wanted: [ManifestReference]
-  ) async throws {
+    _ reference: ManifestReference, of type: ResourceType, beside staying: [ManifestReference]
+  ) async throws -> String? {
     guard let live = try await Self.find(type, namespace: reference.namespace, name: reference.name, client),
       // A user may have recreated the object.
       let owner = live["metadata"]["labels"][ManifestRecord.label].string
-    else { return }
+    else { return nil }
     // A machine with an earlier release has no inventory, so only the label shows that its file has the object.
-    if owner != ManifestRecord.name(ofFile: file), try await rival(for: reference, live, type) != nil { return }
-    if let reason = PruneRule.reasonToKeep(live, as: reference, record: stored) {
-      return kept.append("\(file): \(reference) is not pruned, because \(reason)")
+    if owner != ManifestRecord.name(ofFile: file), try await rival(for: reference, live, type) != nil {
+      return "another file has it"
     }
-    if let content = wanted.first(where: { PruneRule.contains(live, as: reference, $0) }) {
-      return kept.append("\(file): \(reference) is not pruned, because a file still has its \(content)")
+    if let reason = PruneRule.reasonToKeep(live, as: reference, record: stored) { return reason }
+    if let content = staying.first(where: { PruneRule.contains(live, as: reference, $0) }) {
+      return "its \(content) stays"
+    }
+    // An earlier pruning may have kept a claim, and no file names those of a StatefulSet.
+    if reference.isPrerequisite, reference.kind.group.isEmpty,
+      let claim = try await client.listMetadata(.volumeClaims, namespace: reference.name).first(where: {
+        !$0.isBeingDeleted
+      })
+    {
+      return "its PersistentVolumeClaim \(quoted(claim.name)) stays"
     }
     try await checkRecord()
     do {
@@ -258,5 +276,6 @@ struct ManifestSync: Sendable {
     } catch let error as StatusError where error.code == 404 {
       // Another machine with the same file has already deleted the object.
     }
+    return nil
   }
 }

@@ -283,6 +283,12 @@ struct ManifestTests {
       """
     let folder = TemporaryDirectory()
     let asking = ["adopted", "asks", "used"].map { namespace($0, prune: true) }.joined()
+    let pinned = map("pin", in: "pinned").replacing(
+      "pinned}", with: "pinned, annotations: {martlet.io/prune: 'false'}}")
+    let holding = try folder.write(
+      "holding.yaml",
+      pinned + claim.replacing("name: data", with: "name: data, namespace: full") + namespace("pinned", prune: true))
+    let full = try folder.write("full.yaml", namespace("full", prune: true))
     let path = try folder.write("app.yaml", asking + namespace("silent", prune: false) + claim + map("a") + map("b"))
     try folder.write("other.yaml", map("tenant", in: "used"))
     try await ServerFixture.with { server, admin in
@@ -302,6 +308,17 @@ struct ManifestTests {
       #expect(["adopted", "asks", "silent", "used"].filter(names.contains) == ["adopted", "silent", "used"])
       let kept = try await admin.get(.volumeClaims, namespace: "default", name: "data")
       #expect(!AnyObjectView(kept).isBeingDeleted)
+
+      try await waitFor("the pin") { await value(of: "pin", in: "pinned", admin) == "1" }
+      try await waitFor("the claim") { try await admin.find(.volumeClaims, namespace: "full", name: "data") != nil }
+      try FileManager.default.removeItem(atPath: holding)
+      try await waitForEvent(#"holding.yaml: Namespace "pinned" is not pruned, because its"#, admin, type: "Normal")
+      try FileManager.default.removeItem(atPath: full)
+      try await waitForEvent(#"full.yaml: Namespace "full" is not pruned, because its"#, admin, type: "Normal")
+      for name in ["pinned", "full"] {
+        let live = try await admin.get(.namespaces, name: name)
+        #expect(!AnyObjectView(live).isBeingDeleted)
+      }
     }
   }
 
