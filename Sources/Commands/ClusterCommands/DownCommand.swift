@@ -29,7 +29,8 @@ struct DownCommand: AsyncParsableCommand {
     name: [.short, .long],
     help: ArgumentHelp(
       "With --purge: don't ask for confirmation. Without a terminal, the command never asks. If the machine runs a "
-        + "rehearsal, also erase the real cluster's data that is on this machine."))
+        + "rehearsal, also erase the real cluster's data that is on this machine. Also erase a store member that "
+        + "the running cluster needs for its quorum."))
   var yes: Bool = false
 
   func run() async throws {
@@ -38,6 +39,7 @@ struct DownCommand: AsyncParsableCommand {
     let hasPeers = (try? MachineState(directory: directory))?.store?.peers.isEmpty == false
     if purge, !yes {
       try Self.checkIsNoRehearsalBesideRealData(in: directory)
+      try await Self.checkClusterKeepsQuorum(without: directory)
       try Confirmation.ask { try PurgeReport.losses(in: directory, hasPeers: hasPeers) }
     }
     try await Teardown.stop(directory, disablesService: purge)
@@ -59,6 +61,20 @@ struct DownCommand: AsyncParsableCommand {
       say(
         "this machine may still be a store member: unless it was removed, run 'martlet remove NAME' on another machine")
     }
+  }
+
+  /// An erased voter still counts, and a cluster without a quorum can't remove it. Only a restore would help then.
+  private static func checkClusterKeepsQuorum(without directory: String) async throws {
+    // A copy has the id of its original, which keeps running.
+    guard let store: MachineState.Store = (try? MachineState(directory: directory))?.store, let id = store.memberID,
+      !Disk.exists("\(directory)/\(CopyMark.fileName)")
+    else { return }
+    let lists: [MemberList] = await StoreMembership.lists(at: store.peers, of: directory).map(\.list)
+    guard MemberList.isNeededForQuorum(id, lists: lists) else { return }
+    let leave: String = HistoryAdvice(directory: directory).command("leave")
+    throw StartFailure(
+      "the running cluster needs this machine's store member for its quorum, so nothing was changed. First run "
+        + "\(leave) while Martlet runs here. To erase the whole cluster, add --yes on each machine")
   }
 
   /// A purge ends a rehearsal on a spare machine, so an operator may well try it on one of the original's.
