@@ -30,7 +30,11 @@ public struct ClusterKeys: Sendable, Equatable {
       for name in Self.required + Self.optional { files[name] = try folder.readOriginal(name) }
     } catch { throw StartFailure(cause: error) }
     if let missing = Self.required.first(where: { files[$0] == nil }) {
-      throw StartFailure("\(dataDirectory)/pki/\(missing) is missing: this is not a control-plane data directory")
+      let cause: String =
+        files["ca.key"] == nil && files["sa.key"] == nil
+        ? "this is not a control-plane data directory"
+        : "copy it from another control-plane machine, or from the newest snapshot"
+      throw StartFailure("\(dataDirectory)/pki/\(missing) is missing: \(cause)")
     }
     try self.init(files: files)
   }

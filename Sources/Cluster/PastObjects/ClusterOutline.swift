@@ -13,6 +13,7 @@ public struct ClusterOutline: Sendable {
   /// The objects whose contents are compared between two states.
   private static let compared: [String] = [
     "/registry/cronjobs/", "/registry/jobs/", systemNamespace, PastState.volumesPrefix, PastState.nodesPrefix,
+    RemovedWorkers.key,
   ]
   /// These are too many to read, and come and go by themselves.
   private static let unread: Set<String> = [
@@ -35,6 +36,8 @@ public struct ClusterOutline: Sendable {
   /// The PersistentVolumes by their keys, and what `VolumeInventory` reads of the Nodes by their names.
   var volumes: [String: VolumeView] = [:]
   var nodes: [String: NodeView] = [:]
+  /// The entries of the ConfigMap that revokes workers' certificates.
+  var removedWorkers: [String: String] = [:]
   /// Why the first unreadable object can't be read.
   public internal(set) var unreadable: String?
 
@@ -89,6 +92,9 @@ public struct ClusterOutline: Sendable {
   mutating func take(_ object: Value, at key: String) {
     let view: AnyObjectView = AnyObjectView(object)
     if key == Self.systemNamespace { identity = view.uid }
+    if key == RemovedWorkers.key {
+      for entry in object["data"].members { removedWorkers[entry.key] = entry.value.string ?? "" }
+    }
     if object.isKind("PersistentVolume") { volumes[key] = VolumeView(object) }
     if object.isKind("Node") { nodes[view.name] = NodeView(["metadata": ["annotations": view.annotations]]) }
     let isReleased: Bool =

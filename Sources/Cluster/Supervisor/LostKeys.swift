@@ -20,6 +20,12 @@ enum LostKeys {
         in: directory, used: used,
         signsTokens: !options.overrides("--service-account-signing-key-file", of: "apiserver"))
     } catch { throw StartFailure(cause: error) }
+    if let name = (try? ClusterKeys(dataDirectory: directory))?.retiredFile {
+      throw StartFailure(
+        "\(directory)/pki/\(name) is from before a rotation, and would let revoked credentials in: copy it from "
+          + "another control-plane machine, or from a snapshot that was saved after the rotation. If there is none, "
+          + "delete the file, and the next start says what to do")
+    }
     // An operator may have chosen the token, so this doesn't stop the start.
     if let token = try? Disk.read(directory + "/pki/admin.token", limit: 4096), (1..<32).contains(token.count),
       token.last != UInt8(ascii: "\n")

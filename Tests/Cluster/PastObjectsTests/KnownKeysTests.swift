@@ -66,6 +66,35 @@ struct KnownKeysTests {
     #expect(try keys.successor(of: first)?.keys == renewed)
   }
 
+  @Test("a file from before a rotation is recognized, and a newly made key is not")
+  func retiredFiles() throws {
+    let renewed: ClusterKeys = try rotate([.renew])
+    let prepared: ClusterKeys = try rotate([.renew, .trust])
+    let replaced: ClusterKeys = try rotate([.sign, .drop])
+    #expect([first, renewed, prepared, replaced].allSatisfy { $0.retiredFile == nil })
+    let sources: [(name: String, keys: ClusterKeys)] = [
+      ("sa.key", first), ("sa.key", prepared), ("admin.token", first), ("admin.generation", renewed),
+    ]
+    for (name, keys) in sources {
+      #expect(try with(replaced, [name: keys.files[name] ?? ""]).retiredFile == name)
+    }
+    #expect(try with(replaced, ["sa.key": TokenKeyFile.generate(isRSA: false).text]).retiredFile == nil)
+  }
+
+  @Test("later removals of workers are carried over, but not another cluster's")
+  func removedWorkers() {
+    func outline(_ identity: String, _ entries: Value) -> ClusterOutline {
+      var outline: ClusterOutline = ClusterOutline()
+      outline.identity = identity
+      outline.take(["data": entries], at: "/registry/configmaps/kube-system/martlet-removed-workers")
+      return outline
+    }
+    var removed: RemovedWorkers = RemovedWorkers(restoring: outline("shop", ["a": "20", "b": "20"]))
+    removed.add(outline("shop", ["a": "10", "b": "30", "c": "5"]))
+    removed.add(outline("other", ["d": "40"]))
+    #expect(removed.added == ["b": "30", "c": "5"])
+  }
+
   @Test("a later encryption key writes, and the backup's still reads")
   func encryption() throws {
     func encrypting(_ name: String) throws -> ClusterKeys {

@@ -66,7 +66,8 @@ public struct RotatingKeys: Codable, Equatable, Sendable {
       next.files["admin.token"] = Administrator.newToken() + "\n"
       next.files[Administrator.generationFile] = "\(serial)\n"
     }
-    next.files[CABundle.formerFile] = CABundle(bundle).addingHash(to: files[CABundle.formerFile])
+    let retired: String = RetiredKeys.lines(for: step, from: files, to: next.files)
+    next.files[CABundle.formerFile] = CABundle(bundle).addingHash(to: files[CABundle.formerFile]) + retired
     for (folder, name) in Self.authorities {
       guard var certificates = files[folder + "ca.crt"].map({ PEM.all("CERTIFICATE", in: $0) }) else { continue }
       switch step {

@@ -69,7 +69,7 @@ extension ClusterKeys {
     let folders: [String] = ["", "etcd/", "front-proxy/"].filter {
       files[$0 + "ca.crt"] != nil || files[$0 + "ca.key"] != nil
     }
-    return mark.tokenKeys != nil && (mark.serial == 0 || mark.generation != nil)
+    return mark.tokenKeys != nil && retiredFile == nil && (mark.serial == 0 || mark.generation != nil)
       && folders.allSatisfy { folder in
         let certificate: String = files[folder + "ca.crt"] ?? ""
         return (try? CertificateAuthority(certificatePEM: certificate, keyPEM: files[folder + "ca.key"] ?? "")) != nil

@@ -247,6 +247,10 @@ extension ClusterSnapshotCommand {
       if case let withheld = preview.withheldVolumes, !withheld.isEmpty, !dryRun {
         restore.puts += try past.read(backup) { try $0.puts(of: withheld) }
       }
+      if !dryRun {
+        restore.puts += try await keys.keepRemovals(
+          in: backup, restored, over: present, place: origin.place, past: past)
+      }
       let (record, outcome): (HistoryRecord, String) = try await intent.decide(
         backup, servers: servers, in: directory, isRunning: isRunning)
       (restore.history, preview.isRehearsal) = (record, record.claim.isRehearsal)

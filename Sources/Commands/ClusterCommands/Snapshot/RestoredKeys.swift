@@ -72,6 +72,26 @@ struct RestoredKeys: ParsableArguments {
     return Choice(known: known, original: original)
   }
 
+  /// Keeps the certificates of the workers revoked that were removed after the backup.
+  ///
+  /// - Parameter present: the state of the machine's own store.
+  func keepRemovals(
+    in backup: ClusterBackup, _ restored: ClusterOutline, over present: ClusterOutline?, place: SnapshotPlace,
+    past: ClusterPast
+  ) async throws -> [(key: String, value: [UInt8])] {
+    guard !undoRotations else { return [] }
+    var removed: RemovedWorkers = RemovedWorkers(restoring: restored)
+    // A removal in a rehearsal is no part of the cluster's history.
+    if let present, (try? HistoryRecord(directory: place.dataDirectory))?.claim.isRehearsal != true {
+      removed.add(present)
+    }
+    if let archive = try? await place.archive() { await removed.add(archive, past: past) }
+    guard !removed.added.isEmpty else { return [] }
+    let names: String = removed.added.keys.sorted().joined(separator: ", ")
+    printNow(LogLines.escaped("The certificates of these removed workers stay revoked: \(names)."))
+    return try past.read(backup, removed.puts)
+  }
+
   /// Whether a backup's keys bring back credentials that the machine's own have replaced.
   static func revives(_ keys: ClusterKeys, beside own: ClusterKeys) -> Bool {
     !keys.mark.supersedes(own.mark) && ["ca.crt", "sa.key", "admin.token"].contains { keys.files[$0] != own.files[$0] }

@@ -1,0 +1,59 @@
+import Archive
+import Foundation
+import KubeAPI
+import Primitives
+import RequestHandlers
+import StoreMember
+
+/// Carries the revocations of `martlet remove` and `martlet leave` from later states of a cluster into its backup.
+public struct RemovedWorkers {
+  static let name: String = "martlet-removed-workers"
+  static let key: String = PastState.prefix(of: "configmaps") + "kube-system/" + name
+  /// How many histories of an archive are replayed, the newest first. Some may be other clusters'.
+  private static let mostHistories: Int = 2
+
+  private let restored: ClusterOutline
+  /// The entries that revoke more than the backup's, by node name.
+  public private(set) var added: [String: String] = [:]
+  /// The revision of the newest state that was seen.
+  private var revision: Int64
+
+  public init(restoring restored: ClusterOutline) {
+    self.restored = restored
+    revision = restored.revision
+  }
+
+  /// Ignores another cluster's state.
+  public mutating func add(_ later: ClusterOutline) {
+    guard later.identity == restored.identity else { return }
+    revision = max(revision, later.revision)
+    for (node, time) in later.removedWorkers {
+      // An entry that is no number revokes every certificate.
+      let known: Int64 = (added[node] ?? restored.removedWorkers[node]).map { Int64($0) ?? .max } ?? .min
+      if Int64(time) ?? .max > known { added[node] = time }
+    }
+  }
+
+  /// Adds the end of an archive, if that is newer than all states so far. Damage there must not stop a restore.
+  public mutating func add(_ archive: ArchiveSource, past: ClusterPast) async {
+    for catalog in archive.catalogs.reversed().prefix(Self.mostHistories)
+    where catalog.spans.last?.endRevision ?? 0 > revision {
+      let later: ClusterOutline? = try? await past.read(.latest, in: catalog, of: archive) {
+        try ClusterOutline($0, time: nil)
+      }
+      if let later { add(later) }
+    }
+  }
+
+  public func puts(into state: PastState) throws -> [(key: String, value: [UInt8])] {
+    let stored: PastObject? = try state.objects(below: Self.key, where: { $0 == Self.key }).first
+    let metadata: Value = [
+      "name": Value(Self.name), "namespace": "kube-system", "uid": Value(UUID().uuidString.lowercased()),
+      "creationTimestamp": Value(Timestamp(secondsSinceEpoch: Int64(Date().timeIntervalSince1970))),
+    ]
+    var map: Value = stored?.object ?? ["apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata]
+    for node in added.keys.sorted() { map["data"][node] = Value(added[node]) }
+    guard stored == nil else { return try state.puts(of: [PastObject(key: Self.key, object: map)]) }
+    return [(key: Self.key, value: try state.values.value(ofNew: map, at: Self.key))]
+  }
+}
