@@ -32,7 +32,8 @@ struct RestoredKeys: ParsableArguments {
   @Flag(
     help: ArgumentHelp(
       "Restore the backup's CAs and keys even if this machine or the archive has newer ones. Credentials that "
-        + "'martlet certificate' has revoked since the backup then work again, and newer ones may stop working."))
+        + "'martlet certificate' has revoked since the backup then work again, and newer ones may stop working. "
+        + "Workers that were removed since the backup are accepted again too."))
   var undoRotations: Bool = false
 
   /// Gives the backup its keys, and has the restore revoke the credentials in its store that those keys have outlived.
@@ -42,9 +43,10 @@ struct RestoredKeys: ParsableArguments {
     for backup: inout ClusterBackup, of restore: inout ClusterRestore, place: SnapshotPlace, source: ArchiveSource?,
     scratch: Scratch
   ) async throws -> Choice {
-    let known: KnownKeys = await KnownKeys(
-      directory: restore.directory, snapshots: place.folder, archives: archives(at: place, beside: source),
-      scratch: scratch)
+    let (readable, failures): ([ArchiveSource], [String]) = await archives(at: place, beside: source)
+    var known: KnownKeys = await KnownKeys(
+      directory: restore.directory, snapshots: place.folder, archives: readable, scratch: scratch)
+    known.warnings += failures
     let original: ClusterKeys? = backup.keys
     let given: ClusterKeys = try original ?? ClusterKeys(dataDirectory: restore.directory)
     guard !undoRotations else {
@@ -97,15 +99,18 @@ struct RestoredKeys: ParsableArguments {
     !keys.mark.supersedes(own.mark) && ["ca.crt", "sa.key", "admin.token"].contains { keys.files[$0] != own.files[$0] }
   }
 
-  private func archives(at place: SnapshotPlace, beside source: ArchiveSource?) async -> [ArchiveSource] {
+  private func archives(at place: SnapshotPlace, beside source: ArchiveSource?) async -> (
+    readable: [ArchiveSource], failures: [String]
+  ) {
+    var failures: [String] = []
     var found: [ArchiveSource?] = [source, try? ArchiveSource(directory: place.folder)]
     if source == nil, place.s3.etcdS3 {
       do { found.append(try await place.archive()) } catch {
-        printNow(LogLines.escaped("Warning: cannot look for newer keys in the bucket: \(error)."))
+        failures.append("cannot look for newer keys in the bucket: \(error)")
       }
     }
     var names: Set<String> = []
-    return found.compactMap(\.self).filter { names.insert($0.name).inserted }
+    return (found.compactMap(\.self).filter { names.insert($0.name).inserted }, failures)
   }
 
   private func report(_ find: KnownKeys.Find) {
