@@ -243,7 +243,7 @@ struct StatusCommand: AsyncParsableCommand {
       let name: String = "\(item["kind"].shown) \(scope)\(item["name"].shown)"
       rows.append("\(name): \(item["summary"].shown)\(item["failing"] == true ? "" : ", starting")")
       if let cause = item["cause"].string {
-        rows.append("  " + cause.split(whereSeparator: \.isNewline).joined(separator: " ").prefix(300))
+        rows.append("  " + cause.split(whereSeparator: \.isNewline).joined(separator: " ").prefix(600))
       }
     }
     let more: Int = (applications["failing"].int ?? 0) + (applications["starting"].int ?? 0) - items.count

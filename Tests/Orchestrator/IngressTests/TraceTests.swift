@@ -94,13 +94,8 @@ import X509
     #expect(verdict.name.hasPrefix(start) && verdict.text.contains(words), "\(start): \(verdict.name). \(verdict.text)")
   }
 
-  /// What the cluster's verdict finds, of the Ingress and of the Service.
-  private func survey(
-    isIdle: Bool = false, isClosed: Bool = false, after change: (inout Shop) throws -> Void
-  ) throws -> [String] {
-    var shop = try Shop()
-    try change(&shop)
-    let survey = SiteSurvey(
+  private func survey(of shop: Shop, isIdle: Bool = false, isClosed: Bool = false) -> SiteSurvey {
+    SiteSurvey(
       ingresses: shop.objects[.ingresses] ?? [], classes: IngressClasses(shop.objects[.ingressclasses] ?? []),
       now: Timestamp(secondsSinceEpoch: 0), isIdle: { _ in isIdle }, isClosed: { _, _ in isClosed },
       read: { read in
@@ -108,6 +103,15 @@ import X509
           $0.name == read.name ?? $0.name && (try? LabelSelector(read.labelSelector))?.matches($0.labels) == true
         }.map(\.object)
       })
+  }
+
+  /// What the cluster's verdict finds, of the Ingress and of the Service.
+  private func survey(
+    isIdle: Bool = false, isClosed: Bool = false, after change: (inout Shop) throws -> Void
+  ) throws -> [String] {
+    var shop = try Shop()
+    try change(&shop)
+    let survey: SiteSurvey = self.survey(of: shop, isIdle: isIdle, isClosed: isClosed)
     return [
       survey.finding(ofIngress: shop[.ingresses]),
       survey.finding(ofService: ServiceView(shop[.services]), needsEveryPort: true),
@@ -137,6 +141,14 @@ import X509
       $0[.endpointslices]["endpoints"] = []
     }
     #expect(unready == ["sound", "sound"], "the pod's workload answers for it")
+  }
+
+  @Test func aBadCertificateDoesNotHideThePolicyThatCutsTheSiteOff() throws {
+    var shop = try Shop()
+    shop[.ingresses]["spec"]["tls"] = [["secretName": "tls"]]
+    try shop.isolate("Ingress", allowing: "")
+    let finding: String = "\(survey(of: shop).finding(ofIngress: shop[.ingresses]))"
+    #expect(finding.contains("NetworkPolicy wall drops") && finding.contains("default certificate"), "\(finding)")
   }
 
   @Test func theVerdictLeavesAnIngressToAnotherControllerOnlyIfThereIsOne() throws {

@@ -51,8 +51,12 @@ public final class SiteSurvey {
     let (address, rest): ([Hop], [Hop]) = (
       routes[0].hops.filter { $0.name == "Address" }, routes[0].hops.filter { $0.name != "Address" }
     )
-    let causes: [String?] = [fault(in: rest)] + routes.dropFirst().map { fault(in: $0.hops) } + [fault(in: address)]
-    return causes.compactMap(\.self).first.map(Finding.broken) ?? .sound
+    // Requests go on past a bad certificate, so it must not hide what stops them.
+    let paths: [[Hop]] = routes.dropFirst().map { $0.hops.filter { $0.name != "Certificate" } }
+    let certificates: [Hop] = routes.flatMap(\.hops).filter { $0.name == "Certificate" }
+    let stops: [String] = ([rest] + paths).compactMap { fault(in: $0) }
+    let causes: [String] = [stops.first, fault(in: certificates)].compactMap(\.self)
+    return (causes.isEmpty ? fault(in: address) : causes.joined(separator: " ")).map(Finding.broken) ?? .sound
   }
 
   /// - Parameter needsEveryPort: false for a Service that may have ports which nobody uses, as those of charts do.
