@@ -40,6 +40,24 @@ import Testing
     return reach.outcome(for: IngressView(hasTLS ? ["spec": ["tls": [["secretName": "a"]]]] : [:]))
   }
 
+  @Test func `a node whose controller stays down is left out, unless no other serves`() {
+    func addresses(down: [Bool]) -> [String] {
+      let nodes: [Value] = down.enumerated().map { index, isDown in
+        var ports: IngressPorts = IngressPorts(http: 80, https: 443)
+        ports.states[80] = .held
+        ports.isDown = isDown
+        var node: Value = ports.nodePatch
+        node["status"]["addresses"] = [["type": "InternalIP", "address": Value("192.0.2.\(index + 1)")]]
+        node["status"]["conditions"] = [["type": "Ready", "status": "True"]]
+        return node
+      }
+      let reach: IngressReach = IngressReach(nodes: nodes, services: { _ in [] }, pods: { _ in [] })
+      return reach.outcome(for: IngressView([:])).status.elements.compactMap { $0["ip"].string }
+    }
+    #expect(addresses(down: [true, false]) == ["192.0.2.2"])
+    #expect(addresses(down: [true, true]) == ["192.0.2.1", "192.0.2.2"])
+  }
+
   @Test func `a node has an address of each family, and a Service takes those of its own`() {
     let addresses: Value = [
       ["type": "InternalIP", "address": "2001:db8::1"], ["type": "InternalIP", "address": "203.0.113.1"],

@@ -21,5 +21,6 @@ import Testing
       try await Task.sleep(for: .milliseconds(20))
     }
     #expect(.now - start >= .milliseconds(300))
+    #expect(keeper.isAbandoned)
   }
 }

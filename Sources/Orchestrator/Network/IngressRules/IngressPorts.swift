@@ -7,6 +7,8 @@ public struct IngressPorts: Sendable, Hashable {
   private static let standard: IngressPorts = IngressPorts(http: 80, https: 443)
   /// On a Node that has Ingresses to serve: `80=held,443=failed`. `martlet up --no-ingress` removes it.
   private static let stateAnnotation: String = "martlet.io/ingress-port-states"
+  /// The mark stands among the states, where the next controller of any release overwrites it.
+  private static let downMark: String = "down"
 
   public enum State: String, Sendable {
     /// The Ingress listens at all of the node's addresses, so nothing else can.
@@ -21,6 +23,8 @@ public struct IngressPorts: Sendable, Hashable {
   public let https: Int
   /// By port. Empty while there is nothing to serve, and for nodes of earlier releases.
   public var states: [Int: State] = [:]
+  /// Whether the machine's supervisor has found that the controller stays down. The states are then its last ones.
+  public var isDown: Bool = false
 
   public init(http: Int, https: Int) {
     self.http = http
@@ -31,6 +35,7 @@ public struct IngressPorts: Sendable, Hashable {
     let numbers = AnyObjectView(node).annotations[Self.annotation].string?.split(separator: ",").compactMap { Int($0) }
     self = numbers.flatMap { $0.count == 2 ? IngressPorts(http: $0[0], https: $0[1]) : nil } ?? Self.standard
     for entry in AnyObjectView(node).annotations[Self.stateAnnotation].string?.split(separator: ",") ?? [] {
+      if entry == Self.downMark { isDown = true }
       let parts = entry.split(separator: "=")
       if parts.count == 2, let port = Int(parts[0]) { states[port] = State(rawValue: String(parts[1])) }
     }
@@ -39,7 +44,8 @@ public struct IngressPorts: Sendable, Hashable {
   /// The merge patch that records the ports and their states on a Node.
   public var nodePatch: Value {
     let text: Value = IngressPorts(http: http, https: https) == Self.standard ? .null : Value("\(http),\(https)")
-    let entries = states.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.rawValue)" }
+    var entries = states.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.rawValue)" }
+    if isDown { entries.append(Self.downMark) }
     let state: Value = entries.isEmpty ? .null : Value(entries.joined(separator: ","))
     return ["metadata": ["annotations": [Self.annotation: text, Self.stateAnnotation: state]]]
   }

@@ -57,15 +57,16 @@ struct IngressReach: Equatable {
   ///   - pods: returns the pods with the given port in their `declaredPorts`, in a fixed order.
   ///   - listeners: returns the pods with the given socket in their `sockets`, in a fixed order.
   init(
-    nodes: [Value], services: (String) -> [Value], pods: (String) -> [Value],
+    nodes all: [Value], services: (String) -> [Value], pods: (String) -> [Value],
     listeners: (String) -> [Value] = { _ in [] }
   ) {
     func listening(on port: Int, of node: Value) -> [Holder] {
       listeners("\(NodeView(node).name):\(port)").map { Holder(PodView($0), kind: "Pod", port: port) }
     }
-    let blocked: [Holder] = nodes.flatMap { node in
+    let blocked: [Holder] = all.flatMap { node in
       IngressPorts(node: node).states.filter { $0.value == .held }.keys.sorted().flatMap { listening(on: $0, of: node) }
     }
+    let nodes: [Value] = Self.withoutDownControllers(all)
     var entrances: [String: Entrance] = [:]
     var rivals: [Int: (services: [ServiceView], podsByNode: [String: [PodView]])] = [:]
     for (node, address) in nodes.flatMap({ node in NodeView(node).clientAddresses.map { (node, $0) } }) {
@@ -92,6 +93,16 @@ struct IngressReach: Equatable {
     }
     plain = Self.withVirtualIP(Self.outcome(sorted, blocked) { [$0.http == 0 ? $0.https : $0.http] }, of: nodes)
     secure = Self.withVirtualIP(Self.outcome(sorted, blocked) { [$0.http, $0.https] }, of: nodes)
+  }
+
+  /// If no controller runs, all nodes stay: resolvers would remember a deleted DNS record beyond the outage.
+  private static func withoutDownControllers(_ nodes: [Value]) -> [Value] {
+    let others: [Value] = nodes.filter { !IngressPorts(node: $0).isDown }
+    let isServed: Bool = others.contains { node in
+      let ports: IngressPorts = IngressPorts(node: node)
+      return (ports.http != 0 || ports.https != 0) && !NodeView(node).clientAddresses.isEmpty
+    }
+    return isServed ? others : nodes
   }
 
   private static func withVirtualIP(_ outcome: Outcome, of nodes: [Value]) -> Outcome {

@@ -20,11 +20,20 @@ public final class SocketKeeper: @unchecked Sendable {
   private var kept: [CInt] = [] {
     didSet { for descriptor in oldValue { close(descriptor) } }
   }
+  /// Used only on `queue`.
+  private var hasExpired: Bool = false
+
+  /// Whether no proxy has renewed its sockets in time, or has called at all.
+  public var isAbandoned: Bool { queue.sync { hasExpired } }
 
   /// Runs until `stop`.
   ///
-  /// - Parameter seconds: how long sockets are kept without a renewal.
-  public init(directory: String, handoverName: String, seconds: Double = 60) throws(HandoverSocket.Failure) {
+  /// - Parameters:
+  ///   - seconds: how long sockets are kept without a renewal.
+  ///   - onChange: called when `isAbandoned` has changed. It must not call the keeper.
+  public init(
+    directory: String, handoverName: String, seconds: Double = 60, onChange: @escaping @Sendable () -> Void = {}
+  ) throws(HandoverSocket.Failure) {
     let listener = try HandoverSocket.listen(in: directory + "/", name: handoverName + Self.suffix)
     callers = DispatchSource.makeReadSource(fileDescriptor: listener, queue: queue)
     expiry = DispatchSource.makeTimerSource(queue: queue)
@@ -37,10 +46,15 @@ public final class SocketKeeper: @unchecked Sendable {
       }
       kept = new
       expiry.schedule(deadline: .now() + seconds)
+      if exchange(&hasExpired, with: false) { onChange() }
     }
     callers.setCancelHandler { close(listener) }
-    expiry.setEventHandler { [self] in kept = [] }
-    expiry.schedule(deadline: .distantFuture)
+    expiry.setEventHandler { [self] in
+      kept = []
+      hasExpired = true
+      onChange()
+    }
+    expiry.schedule(deadline: .now() + seconds)
     expiry.activate()
     callers.activate()
   }
