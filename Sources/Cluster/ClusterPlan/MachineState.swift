@@ -62,6 +62,8 @@ public struct MachineState: Codable, Equatable, Sendable {
   public var restoredNodeRanges: String?
   /// Set while the machine has yet to learn whether a machine at the address of its last start is its original.
   public var hasMoved: Bool?
+  /// The API server's URLs that a cluster's only server has left, each with the time in seconds since 1970.
+  public var leftServers: [String: Int64]?
   /// The `--virtual-ip` that this machine has given the cluster. While the flag stays, it doesn't undo others' changes.
   public var publishedVirtualIP: String?
   /// The addresses of the bridge between the machine and its nodes' namespaces.

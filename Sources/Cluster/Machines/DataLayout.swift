@@ -64,7 +64,7 @@ struct DataLayout {
         try addNodeFiles(in: name + "/")
       }
     }
-    try add(in: "logs") { Self.isOfPart($0, endings: [".log", ".log.1"]) }
+    try add(in: "logs") { Self.isOfPart($0, endings: [".log", ".log.1", ".log.gz"]) }
     try add(in: "run") {
       Self.isOfPart(Self.final($0), endings: [".pid", ".sock", ".sock.lock", ".priority", "nodes.json", "nodes.copy"])
     }

@@ -133,8 +133,10 @@ public struct MachineRemoval {
       _ = try? await api.delete(.nodes, name: name, uid: "none")
       let isRevoked: Bool = await Self.isRevoked(name, by: api) == true
       throw StartFailure(
-        "the cluster has no machine named \(name)"
-          + (isRevoked ? ". If a worker had that name, its certificate is revoked" : ""))
+        "the cluster has no machine named \(name); 'kubectl get nodes' lists the names"
+          + (isRevoked
+            ? ". In case you mean a worker that is gone already, certificates that were issued to this name no longer "
+              + "work. No other machine is affected, and the name stays free" : ""))
     }
     let activity: MachineActivity = MachineActivity(name: name, node: node.map(NodeView.init), member: member, api: api)
     if let confirm, let warning = await activity.warning() { try confirm(warning) }

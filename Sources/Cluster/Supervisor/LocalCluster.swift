@@ -9,6 +9,7 @@ import Logging
 import Machines
 import NodeNetwork
 import Primitives
+import RequestHandlers
 import Synchronization
 
 /// One run of a machine's parts, at one address. Pods and the lasting processes stay after it; ending them is
@@ -34,7 +35,8 @@ struct LocalCluster {
   private let api: APIAccess
   private let store: StoreMembers
   private let keys: KeyOrders
-  private let admission: AdmissionFiles
+  private let admission: CopiedFiles<AdmissionCopy>
+  private let audit: CopiedFiles<AuditCopy>
   private let loops: ControlLoops
   private let history: HistoryWatch
   private let virtualAddress: VirtualAddress
@@ -56,7 +58,8 @@ struct LocalCluster {
     }
     api = APIAccess(shape)
     keys = KeyOrders(shape: shape)
-    admission = AdmissionFiles(shape: shape, processes: processes)
+    admission = .admission(shape: shape, processes: processes)
+    audit = .audit(shape: shape, processes: processes)
     loops = ControlLoops(shape: shape, processes: processes, access: api)
     virtualAddress = VirtualAddress(shape: shape, processes: processes, access: api)
     store = StoreMembers(shape: shape, processes: processes)
@@ -74,10 +77,13 @@ struct LocalCluster {
       parts.append(keys)
       parts.append(RestoredStore(shape: shape, processes: processes, watch: history))
       parts.append(admission)
-      parts.append(APIServers(shape: shape, processes: processes, access: api, admission: admission))
+      parts.append(audit)
+      parts.append(APIServers(shape: shape, processes: processes, access: api, admission: admission, audit: audit))
       parts.append(RehearsalFence(processes: processes, access: api, watch: history))
       parts.append(SecretsKey(shape: shape))
+      parts.append(BackupBucket(shape: shape, access: api))
       parts.append(loops)
+      parts.append(TwinWatch(shape: shape, history: history))
     }
     parts.append(RemovalWatch(shape: shape, access: api, refusals: refusals))
     parts.append(NodeIdentity(shape: shape, processes: processes, access: api, refusals: refusals))
@@ -186,6 +192,7 @@ struct LocalCluster {
         try await keys.follow()
         let turn: Duration = Limits.turn * (state.store?.peers.count { $0 < shape.storeURL ?? "" } ?? 0)
         try await admission.follow(turn: turn)
+        try await audit.follow(turn: turn)
         if let (network, since) = change.found.withLock({ $0 }), network.ranges == shape.network.ranges,
           .now - since >= turn
         {

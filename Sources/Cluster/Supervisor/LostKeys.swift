@@ -7,18 +7,27 @@ import Primitives
 import RequestHandlers
 
 /// Keeps a control-plane machine that has lost one of the cluster's keys from starting with another.
-enum LostKeys {
-  static func check(_ options: UpOptions, state: MachineState, history: HistoryRecord) throws {
-    let directory: String = options.directory
+package enum LostKeys {
+  /// Throws if a key is missing that a control-plane machine has used.
+  ///
+  /// - Parameter isExternal: whether the machine uses an external store.
+  package static func checkNoneIsMissing(
+    in directory: String, state: MachineState, isExternal: Bool, isRestored: Bool = false, signsTokens: Bool = true
+  ) throws {
     // An API server writes these once it has all keys, and they outlast the loss of the whole `pki`.
     let hasServed: Bool = ["kubeconfig", "scheduler.kubeconfig"].allSatisfy { Disk.exists("\(directory)/\($0)") }
-    let hasStore: Bool = options.foreignStore != nil || MemberData(machine: directory).storeCluster != nil
-    var used: [String] = hasStore && (hasServed || history.isFresh) ? ClusterKeys.required : []
+    let hasStore: Bool = isExternal || MemberData(machine: directory).storeCluster != nil
+    var used: [String] = hasStore && (hasServed || isRestored) ? ClusterKeys.required : []
     if hasStore, state.store?.peers.isEmpty == false { used += ["etcd/ca.crt", "etcd/ca.key"] }
+    try ClusterPKI.checkNoKeyIsLost(in: directory, used: used, signsTokens: signsTokens)
+  }
+
+  static func check(_ options: UpOptions, state: MachineState, history: HistoryRecord) throws {
+    let directory: String = options.directory
     do {
-      try ClusterPKI.checkNoKeyIsLost(
-        in: directory, used: used,
-        signsTokens: !options.overrides("--service-account-signing-key-file", of: "apiserver"))
+      try checkNoneIsMissing(
+        in: directory, state: state, isExternal: options.foreignStore != nil, isRestored: history.isFresh,
+        signsTokens: options.signsTokens)
     } catch { throw StartFailure(cause: error) }
     if let name = (try? ClusterKeys(dataDirectory: directory))?.retiredFile {
       throw StartFailure(
@@ -35,4 +44,9 @@ enum LostKeys {
           + "copy the file from another control-plane machine or a snapshot, and start again")
     }
   }
+}
+
+extension UpOptions {
+  /// False where a flag names another key than `sa.key`.
+  var signsTokens: Bool { !overrides("--service-account-signing-key-file", of: "apiserver") }
 }

@@ -24,7 +24,10 @@ enum OnlyServerCheck {
       join: request?.token == nil ? nil : request?.server.description, virtualServer: virtualServer)
     guard !plan.servers.isEmpty else { return }
     switch plan.decide(await HistoryProbe(directory: directory, state).ask(plan.servers)) {
-    case .start: return
+    case .start:
+      guard let left: String = plan.leftServer else { return }
+      // A full disk must not stop the start.
+      try? MachineState.update(in: directory) { $0.noteLeaving(left, now: HistoryRecord.now) }
     case .isCopy(let url): throw CopyMark.set(in: directory, original: Kubeconfig.Server(url: url)?.host ?? url)
     case .cannotJoin:
       throw StartFailure(

@@ -45,7 +45,7 @@ struct APIServerAuditFlags: ParsableArguments {
     }
     let access = configuration.access.local
     let auditPolicyFile = access["audit-policy-file"]?.last
-    if auditLogPath == nil, auditPolicyFile == nil || access["audit-webhook-config-file"] != nil { return }
+    if auditLogPath ?? "" == "", auditPolicyFile == nil || access["audit-webhook-config-file"] != nil { return }
     guard let auditPolicyFile, let auditLogPath, !auditPolicyFile.isEmpty, !auditLogPath.isEmpty else {
       throw UsageFailure("--audit-policy-file and --audit-log-path must be given together")
     }

@@ -23,6 +23,29 @@ import Testing
     return [ServerAnswer(url: url, claim: claim, hasQuorum: true)]
   }
 
+  @Test func `a server that has moved looks for a twin at its last few addresses, for some months`() {
+    #expect(plan(hasMoved: true).leftServer == original)
+    #expect(plan(hasMoved: false).leftServer == nil)
+    #expect(plan(hasMoved: true) { _, record in record.isFresh = true }.leftServer == nil)
+    var state = MachineState()
+    for time: Int64 in 1...6 { state.noteLeaving("\(time)", now: time) }
+    state.apiServerURL = "5"
+    #expect(state.possibleTwins(now: 7) == ["3", "4", "6"])
+    #expect(state.possibleTwins(now: 90 * 86_400 + 4) == ["6"])
+  }
+
+  @Test func `a twin is neither the machine itself, nor a peer, nor a restore`() {
+    var (state, found) = (MachineState(), answer(original)[0])
+    let claim = found.claim ?? HistoryClaim()
+    state.apiServerURL = other
+    #expect(state.isTwin(found, of: claim))
+    #expect(!state.isTwin(answer(original, .rehearsal, store: "new")[0], of: claim))
+    found.claim?.server = other
+    #expect(!state.isTwin(found, of: claim))
+    state.store = .init(members: ["a"], peers: ["https://10.0.0.1:2379"])
+    #expect(!state.isTwin(answer(original)[0], of: claim))
+  }
+
   @Test func `a copy finds its original, with or without a join command`() {
     #expect(plan(hasMoved: true).servers == [original])
     #expect(plan(hasMoved: true).decide(answer(original)) == .isCopy(of: original))

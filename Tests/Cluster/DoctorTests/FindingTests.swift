@@ -94,7 +94,8 @@ import Testing
     for feature in KernelFacts.Feature.allCases {
       expect(
         KernelFacts(release: "6.1", errors: [feature: "unsupported"]).findings,
-        "\(feature == .vxlan ? "warning" : "failure") KernelFeatureMissing", saying: feature.rawValue)
+        "\([.vxlan, .bridgeFilter].contains(feature) ? "warning" : "failure") KernelFeatureMissing",
+        saying: feature.rawValue)
     }
   }
 
@@ -150,6 +151,8 @@ import Testing
     expect(findings(1, 365), "failure CertificateNotYetValid")
     expect(CertificateFacts(now: now, certificates: [], unreadable: ["a"]).findings, "failure CertificateUnreadable")
     expect(CertificateFacts(now: now, certificates: []).findings, "skipped NoCertificates")
+    expect(
+      CertificateFacts(now: now, certificates: [], lostKey: "sa.key").findings, "failure KeyMissing", saying: "sa.key")
   }
 
   @Test func firewall() {

@@ -127,7 +127,10 @@ class Cases:
         assert b"PRIVATE KEY" in decrypt(self.weed.get(f"cluster/{name}"))
         run(MARTLET, "snapshot", "restore", name, "--data-dir=new", ports, *flags)
         assert not list(Path("new").glob(".martlet-partial-*"))
-        new = Server("new", *up, until="API server")
+        new = Server("new", *up, until="The cluster is ready")
+        run(MARTLET, "status", "--data-dir=new", fails="Backups went to s3://backups/cluster")
+        kubectl("delete", "configmap", "--namespace=kube-system", "martlet-backup-bucket")
+        wait_for("the bucket is given up", lambda: "Backups went to" not in kubectl("get", "--raw=/ui/data/status"))
         assert kubectl("get", "secrets", "-o", "name") == "secret/kept\n"
         new.stop()
 

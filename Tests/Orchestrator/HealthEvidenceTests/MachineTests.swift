@@ -14,9 +14,9 @@ import Testing
     board.receive(try #require(MachineRecord(try Value(json: record.value.json))), at: .seconds(second))
   }
 
-  private func verdict(owing: Set<String> = [], at second: Int) -> Value {
+  private func verdict(owing: Set<String> = [], bucket: String? = nil, at second: Int) -> Value {
     var verdict = Verdict()
-    board.judge(owing: owing, at: .seconds(second), into: &verdict)
+    board.judge(owing: owing, bucket: bucket, at: .seconds(second), into: &verdict)
     return verdict.value
   }
 
@@ -37,6 +37,22 @@ import Testing
     #expect(both["verdict"] == "failing" && blamed(both) == ["a", "b"])
     #expect(both["faults"][0]["cause"] == "On a, the process proxy-a keeps exiting")
     #expect(verdict(at: 100)["verdict"] == "healthy")
+  }
+
+  @Test mutating func aBucketNeedsOneMachineThatUploads() throws {
+    let bucket = "s3://backups/prod"
+    try send("rehearsal", at: 0)
+    #expect(verdict(bucket: bucket, at: 0)["verdict"] == "healthy")
+    try send("joined", at: 0) { $0.uploadsBackups = false }
+    #expect(verdict(at: 0)["verdict"] == "healthy")
+    #expect(verdict(bucket: bucket, at: 0)["headlines"] == ["No machine uploads backups"])
+    #expect(verdict(bucket: bucket, at: 0)["verdict"] == "failing")
+    #expect(verdict(owing: ["first"], bucket: bucket, at: 0)["verdict"] == "unknown")
+    try send("first", at: 0) { $0.uploadsBackups = true }
+    #expect(verdict(bucket: bucket, at: 0)["verdict"] == "healthy")
+    // Release 0.4 may upload without saying so.
+    try send("first", at: 0) { $0.processes = [.init(name: "snapshots", runs: true, restarts: 0, lastError: nil)] }
+    #expect(verdict(bucket: bucket, at: 0)["verdict"] == "healthy")
   }
 
   @Test mutating func whatOthersCannotReachIsBlamedOnceOnItsMachine() throws {

@@ -3,6 +3,7 @@ import Foundation
 struct KernelFacts {
   enum Feature: String, CaseIterable, Sendable {
     case namespaces, overlay, seccomp, bridge, veth, vxlan, nftables
+    case bridgeFilter = "nf_tables_bridge"
 
     private static let nftablesModules: String =
       "nf_tables nft_ct nft_nat nft_masq nft_numgen nft_fib_ipv4 nft_reject_ipv4"
@@ -11,6 +12,7 @@ struct KernelFacts {
       switch self {
       case .namespaces: "run on the machine itself or in a privileged container, and see 'sysctl user' for limits"
       case .seccomp: "boot a kernel with CONFIG_SECCOMP_FILTER"
+      case .bridgeFilter: "boot a kernel with CONFIG_NF_TABLES_BRIDGE"
       default:
         "run 'modprobe -a \(self == .nftables ? Self.nftablesModules : rawValue)'. "
           + "If that fails, install this kernel's modules, or reboot after a kernel upgrade"
@@ -49,11 +51,12 @@ struct KernelFacts {
     }
     for feature in Feature.allCases {
       guard let error = errors[feature] else { continue }
-      // Missing VXLAN is only a warning: direct routes may be enough.
+      // Pods run without these two: direct routes may replace VXLAN, and only the guard within a node is lost.
+      let effect: String = feature == .bridgeFilter ? ", so pods on one node can forge each other's addresses" : ""
       found.append(
         Finding(
-          status: feature == .vxlan ? .warning : .failure, reason: "KernelFeatureMissing",
-          cause: "cannot use \(feature): \(error)", remedy: feature.remedy))
+          status: [.vxlan, .bridgeFilter].contains(feature) ? .warning : .failure, reason: "KernelFeatureMissing",
+          cause: "cannot use \(feature.rawValue)\(effect): \(error)", remedy: feature.remedy))
     }
     if !isRoot { found.append(.needsRoot(to: "try namespaces, links and nftables")) }
     return found.orOK("Linux \(release) has \(Feature.allCases.map(\.rawValue).listed)")
@@ -200,6 +203,8 @@ struct CertificateFacts {
   var certificates: [Certificate]
   var unreadable: [String] = []
   var isWorker: Bool = false
+  /// Names a key that the machine has lost, and says how to get it back.
+  var lostKey: String?
 
   var findings: [Finding] {
     let rejoin = "run a new join command on this machine"
@@ -208,6 +213,9 @@ struct CertificateFacts {
         "CertificateUnreadable", "cannot read a certificate in \($0)",
         remedy: isWorker
           ? rejoin : "restore a CA file from a snapshot; delete any other certificate and restart Martlet")
+    }
+    if let lostKey {
+      found.append(.failure("KeyMissing", lostKey, remedy: "put the file back; backups and the next start need it"))
     }
     let sorted = certificates.sorted { ($0.end, $0.path) < ($1.end, $1.path) }
     for certificate in sorted {

@@ -73,7 +73,10 @@ extension Installation {
         chain refuse { type filter hook forward priority 0; fib daddr type local reject; }
       }
       """
-    if Executable.find("nft") != nil { attempt(.nftables) { try SystemProgram("nft").run(["--check", rules]) } }
+    guard Executable.find("nft") != nil else { return errors }
+    attempt(.nftables) { try SystemProgram("nft").run(["--check", rules]) }
+    let bridgeRules: String = "table bridge trial { chain sources { type filter hook prerouting priority 0; }; }"
+    attempt(.bridgeFilter) { try SystemProgram("nft").run(["--check", bridgeRules]) }
     return errors
   }
 
@@ -127,14 +130,16 @@ extension Installation {
   }
 
   func certificates() throws -> CertificateFacts {
+    let lostKey: String? = self.lostKey()
     guard try Self.isPresent(directory + "/pki") else {
       _ = try nodes.get()
-      return CertificateFacts(now: .now, certificates: [])
+      return CertificateFacts(now: .now, certificates: [], lostKey: lostKey)
     }
     let inventory = CertificateInventory(directory: directory)
     return CertificateFacts(
       now: .now,
       certificates: inventory.entries.map { .init(path: $0.path, start: $0.start, end: $0.end, isCA: $0.isCA) },
-      unreadable: inventory.unreadable, isWorker: !Disk.exists(directory + "/pki/ca.key"))
+      unreadable: inventory.unreadable, isWorker: lostKey == nil && !Disk.exists(directory + "/pki/ca.key"),
+      lostKey: lostKey)
   }
 }

@@ -4,6 +4,7 @@ import KubeAPI
 import KubeClient
 import Linux
 import Machines
+import Primitives
 import RequestHandlers
 
 extension UpgradeSurvey {
@@ -11,16 +12,16 @@ extension UpgradeSurvey {
   func signIn() async throws -> [Finding] {
     guard isServer else { return [] }
     let endpoints: [String] = try DataDirectory.storeEndpoints(directory)
-    guard let store = StoreClient.ofMachine(directory, endpoints: endpoints, timeout: Checkup.Limits.answer) else {
-      return [
-        .warning(
-          "SignInUnchecked", "only the API server can read the sign-in settings in an external store",
-          remedy: "if administrators sign in with the OpenID group system:masters, bind cluster-admin to another group")
-      ]
-    }
+    let arguments: [String] = commandLines(of: "apiserver").first ?? []
+    guard
+      let store = StoreClient.ofMachine(
+        directory, endpoints: endpoints, verifiesMembers: true, apiServer: arguments,
+        workingDirectory: "/proc/\(supervisor)/cwd",
+        timeout: Checkup.Limits.answer)
+    else { throw StartFailure("\(directory)/\(DataDirectory.storeEndpointsFile) names no store") }
     defer { store.close() }
     let providers: [String] = try await AccessOptions.providersWithRefusedAdministrators(
-      local: Self.flags(in: commandLines(of: "apiserver").first ?? []), in: StoreSettings(store),
+      local: Self.flags(in: arguments), in: StoreSettings(store),
       tokenKey: String(decoding: try Disk.read(directory + "/pki/sa.key"), as: UTF8.self))
     guard !providers.isEmpty else { return [] }
     let bindings: Value = try await api.get("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings")

@@ -11,7 +11,7 @@ struct UpgradeSurvey: Sendable {
   static let checks: [@Sendable (UpgradeSurvey) async throws -> [Finding]] = [
     { try await $0.signIn() }, { try await $0.importedImages() }, { try await $0.balancers() },
     { try await $0.sitesBehindPolicies() }, { try await $0.redirects() }, { try $0.rehearsal() },
-    { try await $0.admissionFiles() },
+    { try await $0.admissionFiles() }, { $0.auditLog() }, { try await $0.nginxRestrictions() },
   ]
 
   /// The machine's data directory.

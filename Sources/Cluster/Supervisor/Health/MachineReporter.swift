@@ -143,6 +143,7 @@ actor MachineReporter {
     record.processes = facts.latest.processes.map { $0.history.process(named: $0.name) }
     (record.checks, record.closedEndpoints) = (ledger.checks, ledger.closedEndpoints)
     record.backupProblems = backupProblems.former.isEmpty ? [] : backupProblems.latest
+    if !shape.isWorker, !shape.history.claim.isRehearsal { record.uploadsBackups = shape.backupBucket != nil }
     (record.virtualIP, record.holdsVirtualIP) = (shape.virtualIP?.description, facts.latest.holdsVirtualIP)
     return record
   }

@@ -4,9 +4,28 @@ import KubeClient
 import Linux
 import Machines
 import Primitives
+import RequestHandlers
 
 extension APIServers {
-  var checks: [MachineCheck] {
+  var checks: [MachineCheck] { readiness + [keys] }
+
+  /// A running server has its keys in memory, but backups and the next start need the files.
+  private var keys: MachineCheck {
+    let (directory, signsTokens): (String, Bool) = (shape.directory, shape.options.signsTokens)
+    let disk: BlockingWork = BlockingWork()
+    return MachineCheck { _ in
+      let problem: String?? = await disk.run(within: MachineCheck.timeout) { () -> String? in
+        do {
+          try ClusterPKI.checkNoKeyIsLost(in: directory, used: ClusterKeys.required, signsTokens: signsTokens)
+          return nil
+        } catch { return "are incomplete: \(error)" }
+      }
+      // The check of the data directory reports a disk that hangs.
+      return [Attempt("the cluster's keys", problem: problem ?? nil)]
+    }
+  }
+
+  private var readiness: [MachineCheck] {
     shape.apiPorts.map { port in
       let link: ServerLink = ServerLink(
         to: Kubeconfig.Server(host: "127.0.0.1", port: port), kubeconfig: shape.kubeconfig)

@@ -7,13 +7,15 @@ import Linux
 import Logging
 import Machines
 import Primitives
+import RequestHandlers
 
 /// The machine's API servers.
 struct APIServers: Part {
   let shape: ClusterShape
   let processes: ProcessTable
   let access: APIAccess
-  let admission: AdmissionFiles
+  let admission: CopiedFiles<AdmissionCopy>
+  let audit: CopiedFiles<AuditCopy>
 
   func start() async throws {
     for index in shape.apiPorts.indices {
@@ -26,7 +28,9 @@ struct APIServers: Part {
           throw StartFailure("cannot create \(directory)/pki: \(errorText(errno))")
         }
       }
-      try processes.launch(shape.numbered("apiserver", index), shape.apiServerArguments(index) + admission.arguments)
+      let name: String = shape.numbered("apiserver", index)
+      try processes.launch(
+        name, shape.apiServerArguments(index) + admission.arguments(of: name) + audit.arguments(of: name))
     }
   }
 

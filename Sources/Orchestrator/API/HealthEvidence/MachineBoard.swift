@@ -63,8 +63,10 @@ public struct MachineBoard: Sendable {
     return failed.subtracting(reached)
   }
 
-  /// - Parameter owing: the machines whose silence makes the verdict unknown.
-  public func judge(owing: Set<String>, at now: Duration, into verdict: inout Verdict) {
+  /// - Parameters:
+  ///   - owing: the machines whose silence makes the verdict unknown.
+  ///   - bucket: where the cluster's backups have gone, unless the operator has given that up.
+  public func judge(owing: Set<String>, bucket: String? = nil, at now: Duration, into verdict: inout Verdict) {
     let (fresh, silent): ([Entry], [String]) = (fresh(at: now), silent(among: owing, at: now))
     let records: [MachineRecord] = fresh.map(\.record)
     let failing: Set<String> = Self.addChecks(of: records, to: &verdict)
@@ -83,6 +85,7 @@ public struct MachineBoard: Sendable {
           ClusterFault(headline: $0.headline, cause: "On \(record.name): \($0.cause)", machine: record.name)
         }
       })
+    if let bucket { Self.addUploads(to: bucket, by: records, isComplete: silent.isEmpty, to: &verdict) }
     Self.addVirtualIP(of: fresh, to: &verdict)
     let pending: Set<String> = Set(records.filter { $0.checks.contains { $0.state == .pending } }.map(\.name))
     if case let count = pending.subtracting(failing).count, count > 0 {
@@ -149,6 +152,20 @@ public struct MachineBoard: Sendable {
     }
     verdict.add(faults: ranked.sorted { $0.rank < $1.rank }.map(\.fault) + witnessed)
     return failing
+  }
+
+  /// - Parameter isComplete: whether all machines have reported.
+  private static func addUploads(
+    to bucket: String, by records: [MachineRecord], isComplete: Bool, to verdict: inout Verdict
+  ) {
+    // A machine of release 0.4 doesn't say where its snapshots go.
+    let mayUpload: Bool = records.contains { $0.uploadsBackups ?? $0.processes.contains { $0.name == "snapshots" } }
+    guard !mayUpload, records.contains(where: { $0.uploadsBackups == false }) else { return }
+    let cause: String =
+      "Backups went to \(bucket), but no machine that reports has a bucket. Add the --etcd-s3 flags to 'martlet up' "
+      + "on a control-plane machine. To give the bucket up, run 'kubectl delete configmap -n kube-system "
+      + "\(MachineRecord.bucketMapName)'"
+    verdict.add(faults: [ClusterFault(headline: "No machine uploads backups", cause: cause, isUnknown: !isComplete)])
   }
 
   private static func addVirtualIP(of entries: [Entry], to verdict: inout Verdict) {

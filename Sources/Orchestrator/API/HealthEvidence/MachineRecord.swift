@@ -33,6 +33,8 @@ public struct MachineRecord: Sendable, Equatable {
 
   /// Where an API server takes records.
   public static let path: String = "/ui/machine"
+  /// The ConfigMap in `kube-system` that names the bucket to which a machine has uploaded the cluster's backups.
+  public static let bucketMapName: String = "martlet-backup-bucket"
 
   public struct Process: Sendable, Equatable {
     public var name: String
@@ -81,6 +83,8 @@ public struct MachineRecord: Sendable, Equatable {
   public var closedEndpoints: [String] = []
   /// The reasons why the machine's backups are failing.
   public var backupProblems: [BackupProblem] = []
+  /// Whether the machine has a bucket for its backups. Nil from a worker, from a rehearsal and from release 0.4.
+  public var uploadsBackups: Bool?
   /// The cluster's virtual IP, if this machine may take it.
   public var virtualIP: String?
   public var holdsVirtualIP: Bool = false
@@ -114,6 +118,7 @@ public struct MachineRecord: Sendable, Equatable {
     backupProblems = list("backupProblems").map {
       BackupProblem(headline: text($0["headline"]) ?? "", cause: text($0["cause"]) ?? "")
     }
+    uploadsBackups = value["uploadsBackups"].bool
     (virtualIP, holdsVirtualIP) = (text(value["virtualIP"]), value["holdsVirtualIP"] == true)
   }
 
@@ -127,10 +132,12 @@ public struct MachineRecord: Sendable, Equatable {
         "port": $0.port.map { Value($0) } ?? .null, "shared": $0.isShared ? true : .null,
       ]
     }
+    let uploads: Value = uploadsBackups.map { Value($0) } ?? .null
     return [
       "name": Value(name), "nodes": Value(nodes), "parts": parts, "checks": .array(tried),
       "closedEndpoints": Value(closedEndpoints.prefix(Limits.entries)),
       "backupProblems": .array(backupProblems.map { ["headline": Value($0.headline), "cause": text($0.cause)] }),
+      "uploadsBackups": uploads,
       "virtualIP": Value(virtualIP), "holdsVirtualIP": Value(holdsVirtualIP),
     ]
   }

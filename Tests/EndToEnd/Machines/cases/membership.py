@@ -146,7 +146,11 @@ class OnlyServer(Case):
                     "defaults": {"enforce": "restricted"}}
         rules.write_text(json.dumps({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration",
                                      "plugins": [{"name": "PodSecurity", "configuration": security}]}))
-        flags = "--no-node", f"--extra-config=apiserver.admission-control-config-file={rules}"
+        policy = a.machine.disk / "audit.yaml"
+        policy.write_text(json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [{"level": "Metadata", "verbs": ["create"]}]}))
+        flags = ("--no-node", f"--extra-config=apiserver.admission-control-config-file={rules}",
+                 f"--extra-config=apiserver.audit-policy-file={policy}", "--extra-config=apiserver.audit-log-path=-",
+                 "--extra-config=apiserver.audit-log-mode=blocking")
         a.up(*flags)
         a.stop(signal.SIGTERM)
         copy.machine.run(["cp", "-a", a.data, copy.data])
@@ -161,6 +165,7 @@ class OnlyServer(Case):
         self.assertEqual(len(a.store_members()), 2)
         with self.assertRaisesRegex(Failure, "violates PodSecurity"):
             copy.kubectl("run", "plain", "--image=none")
+        self.assertIn("violates PodSecurity", (copy.data / "logs/apiserver-audit.log").read_text())
 
 
 class StatusAfterRemoval(Case):

@@ -22,6 +22,7 @@ extension PageEndpoints {
     try await reader.waitForCache(.zero)
     if user.ownNode == record.name, isRegistered(record.name) {
       (record.backupProblems, record.virtualIP, record.holdsVirtualIP) = ([], nil, false)
+      record.uploadsBackups = nil
       record.nodes.removeAll { $0 != record.name && machine(ofNode: $0) != record.name }
     } else if let why = await refusal(of: RequestInfo(path: MachineRecord.path, verb: "post"), by: user) {
       throw .forbidden(GroupResource(group: "", resource: ""), name: "", why: why)
@@ -71,7 +72,10 @@ extension PageEndpoints {
 
   func addMachines(to verdict: inout Verdict, by clocks: ClusterClocks) {
     let (owing, unchecked): (Set<String>, [String]) = debts(by: clocks)
-    evidence.board.judge(owing: owing, at: evidence.uptime, into: &verdict)
+    let prefix: String = "/registry/configmaps/"
+    let bucket: String? = reader.cache.get(key: "\(prefix)kube-system/\(MachineRecord.bucketMapName)", prefix: prefix)
+      .flatMap { $0.valueWithoutManagers["data"]["url"].string }
+    evidence.board.judge(owing: owing, bucket: bucket, at: evidence.uptime, into: &verdict)
     verdict.skip(unchecked, why: "no supervisor of this release reports on their processes")
   }
 }
