@@ -47,8 +47,14 @@ import Testing
     ])
     #expect(
       annotations(adoption) == [
-        "ingress/shop/admin": ["nginx-defaults.martlet.io/whitelist-source-range": "10.0.0.0/8"],
-        "ingress/shop/web": ["nginx-defaults.martlet.io/global-auth-url": "http://a.test"],
+        "ingress/shop/admin": [
+          "martlet.io/nginx-configmaps": "edge/inner", "nginx-defaults.martlet.io/whitelist-source-range": "10.0.0.0/8",
+          "nginx-defaults.martlet.io/strict-transport-security": "max-age=31536000; includeSubDomains",
+        ],
+        "ingress/shop/web": [
+          "martlet.io/nginx-configmaps": "edge/ingress-nginx-controller",
+          "nginx-defaults.martlet.io/global-auth-url": "http://a.test",
+        ],
       ])
     #expect(adoption.notes.last?.hasSuffix("answers 503 if you give them to its controller: shop/web.") == true)
   }

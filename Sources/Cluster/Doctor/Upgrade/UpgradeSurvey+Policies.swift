@@ -7,9 +7,7 @@ import Reachability
 extension UpgradeSurvey {
   /// Names the sites that a network policy will cut off, because the Ingress on a pod's own node no longer passes it.
   func sitesBehindPolicies() async throws -> [Finding] {
-    let classes: IngressClasses = IngressClasses(try await list(Self.networking("IngressClass", "ingressclasses")))
-    let ingresses: [IngressView] =
-      try await list(Self.networking("Ingress", "ingresses")).map(IngressView.init).filter(classes.serves)
+    let ingresses: [IngressView] = try await servedIngresses().ingresses
     if ingresses.isEmpty { return [] }
     let nodes: [Value] = try await list(.nodes)
     let notices: [Finding] = Self.sourceNotice(nodes: nodes.map(NodeView.init)).map { [$0] } ?? []
@@ -52,6 +50,13 @@ extension UpgradeSurvey {
       pods += try await api.list(.pods, fieldSelector: selector, resourceVersion: "0")["items"].elements
     }
     return pods
+  }
+
+  /// The Ingresses that Martlet serves, and all IngressClasses.
+  func servedIngresses() async throws -> (ingresses: [IngressView], classes: [Value]) {
+    let classes: [Value] = try await list(Self.networking("IngressClass", "ingressclasses"))
+    let all: [IngressView] = try await list(Self.networking("Ingress", "ingresses")).map(IngressView.init)
+    return (all.filter(IngressClasses(classes).serves), classes)
   }
 
   private static func networking(_ kind: String, _ plural: String) -> ResourceType {

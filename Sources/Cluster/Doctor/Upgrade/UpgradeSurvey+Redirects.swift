@@ -6,14 +6,7 @@ extension UpgradeSurvey {
   /// Names the Ingresses whose plain HTTP requests will be redirected to HTTPS.
   func redirects() async throws -> [Finding] {
     guard isServer else { return [] }
-    func networking(_ kind: String, _ plural: String, isNamespaced: Bool) async throws -> [Value] {
-      let kind: GroupVersionKind = GroupVersionKind(group: "networking.k8s.io", version: "v1", kind: kind)
-      return try await list(ResourceType(kind, plural: plural, isNamespaced: isNamespaced))
-    }
-    let classes: IngressClasses = IngressClasses(
-      try await networking("IngressClass", "ingressclasses", isNamespaced: false))
-    let served: [IngressView] = try await networking("Ingress", "ingresses", isNamespaced: true)
-      .map(IngressView.init).filter { classes.serves($0) }
+    let served: [IngressView] = try await servedIngresses().ingresses
     guard served.contains(where: { !Self.newlyRedirectedHosts(of: $0).isEmpty }) else { return [] }
     var certified: Set<String> = []
     for ingress in served {

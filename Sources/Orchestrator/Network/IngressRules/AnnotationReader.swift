@@ -16,6 +16,8 @@ struct AnnotationReader {
   /// The keys that were read. All other keys are left to `ForeignAnnotations`, so a dependent annotation without its
   /// main annotation is never silently dropped.
   private(set) var readKeys: Set<String> = []
+  /// The keys of the ConfigMap's copy that were read, and that the Ingress's own annotations don't replace.
+  private(set) var inheritedKeys: Set<String> = []
   private(set) var problems: [IngressProblem] = []
 
   init(_ annotations: Value) {
@@ -51,6 +53,7 @@ struct AnnotationReader {
   mutating func read<Result>(_ name: String, closes: Bool = true, _ parse: (String) throws -> Result) -> Result? {
     guard let text = peek(name) else { return nil }
     readKeys.insert(key(name))
+    if key(name).hasPrefix(NginxConfigMap.prefix) { inheritedKeys.insert(key(name)) }
     supersede(name)
     do { return try parse(text) } catch {
       reject(name, (error as? InvalidValue)?.cause ?? "\(error)", closes: closes)

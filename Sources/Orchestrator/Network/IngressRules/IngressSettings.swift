@@ -50,6 +50,13 @@ public struct IngressSettings: Sendable {
     problems.contains { if case .invalidAnnotation(_, _, closes: false) = $0 { false } else { true } }
   }
 
+  /// The keys of the annotations from ingress-nginx's ConfigMap that may refuse a request, sorted.
+  public var inheritedRestrictions: [String] {
+    let harmless: [String] = ["ssl-redirect", "strict-transport-security"].map { NginxConfigMap.prefix + $0 }
+    return nginx.reader.inheritedKeys.union(foreign.protections)
+      .filter { $0.hasPrefix(NginxConfigMap.prefix) && !harmless.contains($0) }.sorted()
+  }
+
   /// The hosts whose plain HTTP requests are redirected to HTTPS; nil if the controller's default applies.
   public var httpsScope: HTTPSDemand.Scope? {
     if nginx.forcesHTTPS || httpsDemand.scope == .allHosts { return .allHosts }

@@ -35,6 +35,10 @@ public struct NginxAnnotations: Sendable {
   public private(set) var attempts: Int?
   /// In lower case.
   public let backendProtocol: String?
+  public let rateLimits: RateLimits?
+  /// The value of the response header `Strict-Transport-Security`.
+  public let hsts: String?
+  public let needsTLS13: Bool
   let reader: AnnotationReader
 
   public init(_ ingress: IngressView) {
@@ -81,6 +85,17 @@ public struct NginxAnnotations: Sendable {
     // ingress-nginx redirects by default. An Ingress that has none of the annotations above may rely on plain HTTP.
     redirectsToHTTPS = reader.flag("ssl-redirect") ?? (reader.readKeys.isEmpty ? nil : true)
     backendProtocol = reader.choice("backend-protocol", of: ["http", "https", "grpc", "grpcs"], closes: false)
+    rateLimits = RateLimits(&reader)
+    // Only the ConfigMap has the next two settings. ingress-nginx ignores annotations of these names.
+    func inherited(_ name: String) -> String? {
+      guard ingress.annotations.has(NginxConfigMap.prefix + name) else { return nil }
+      return reader.read(name, closes: false) { text in
+        if text.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) { return text }
+        throw InvalidValue("it has a character that isn't printable ASCII")
+      }
+    }
+    hsts = inherited("strict-transport-security")
+    needsTLS13 = inherited("ssl-protocols") == "TLSv1.3"
     if reader.peek("auth-secret") ?? reader.peek("auth-url") != nil, let snippet = reader.peek("configuration-snippet"),
       ForeignAnnotations.statements(snippet).contains(where: { $0.hasPrefix("proxy_set_header") })
     {
@@ -120,7 +135,7 @@ public struct NginxAnnotations: Sendable {
     return name
   }
 
-  private static func ranges(_ text: String) throws -> [CIDR] {
+  static func ranges(_ text: String) throws -> [CIDR] {
     if AnnotationReader.items(text).isEmpty { throw InvalidValue(emptyList) }
     return try AnnotationReader.items(text).map { item in
       guard let range = range(item) else { throw InvalidValue("\"\(item)\" is not an IP address or a CIDR") }

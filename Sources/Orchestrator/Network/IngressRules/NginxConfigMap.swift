@@ -15,7 +15,7 @@ public struct NginxConfigMap: Sendable {
   private static let protections: [String] = [
     "whitelist-source-range", "denylist-source-range", "block-cidrs", "force-ssl-redirect", "global-auth-url",
     "block-user-agents", "block-referers", "enable-modsecurity", "enable-owasp-modsecurity-crs", "plugins",
-    "http-snippet", "server-snippet", "location-snippet", "bind-address",
+    "http-snippet", "server-snippet", "location-snippet", "bind-address", "proxy-body-size",
   ]
 
   /// By the ConfigMap's key.
@@ -27,13 +27,27 @@ public struct NginxConfigMap: Sendable {
   public init(_ configMaps: [Value]) {
     func values(_ key: String) -> [String] { Set(configMaps.compactMap { $0["data"][key].string?.trimmed }).sorted() }
     for key in Self.protections {
-      let given: [String] = values(key).filter { !["", "false"].contains($0.lowercased()) }
+      let given: [String] = values(key).filter { !["", "false", "0"].contains($0.lowercased()) }
       // Two different lists make an invalid one, which closes the Ingress until somebody has chosen.
       if !given.isEmpty { settings[key] = given.joined(separator: " or ") }
     }
     // Without this, the redirect that is the class's default would be new for the site.
     if values("ssl-redirect") == ["false"] { settings["ssl-redirect"] = "false" }
+    settings["strict-transport-security"] = configMaps.compactMap { Self.hsts(of: $0["data"]) }.min()
+    // Martlet offers nothing older than TLS 1.2, so only this list is a restriction.
+    if values("ssl-protocols").contains("TLSv1.3") { settings["ssl-protocols"] = "TLSv1.3" }
     isBehindProxy = (values("use-forwarded-headers") + values("enable-real-ip")).contains("true")
+  }
+
+  /// The header's value, if the ConfigMap asks for HSTS. Browsers remember it for a year, so silence is no request.
+  private static func hsts(of data: Value) -> String? {
+    func setting(_ key: String) -> String { data["hsts" + key].string?.trimmed.lowercased() ?? "" }
+    let seconds: UInt64? = UInt64(setting("-max-age"))
+    let coversSubdomains: Bool? = Bool(setting("-include-subdomains"))
+    let preloads: Bool = setting("-preload") == "true"
+    guard Bool(setting("")) ?? (seconds != nil || coversSubdomains != nil || preloads) else { return nil }
+    return "max-age=\(seconds ?? 365 * 86_400)" + (coversSubdomains == false ? "" : "; includeSubDomains")
+      + (preloads ? "; preload" : "")
   }
 
   /// Whether ingress-nginx's charts or manifests give the controller's ConfigMap this name.
@@ -48,8 +62,14 @@ public struct NginxConfigMap: Sendable {
       || classes.contains { AnyObjectView($0).name == name && $0["spec"]["controller"].string == controller }
   }
 
-  /// Adds the annotations that the Ingress doesn't have yet.
+  /// The annotations that make up an Ingress's copy.
+  public static func copy(in ingress: Value) -> [(key: String, value: Value)] {
+    AnyObjectView(ingress).annotations.members.filter { $0.key.hasPrefix(prefix) }.map { ($0.key, $0.value) }
+  }
+
+  /// Replaces the Ingress's copy with these settings.
   public func annotate(_ ingress: inout Value) {
+    for (key, _) in Self.copy(in: ingress) { ingress["metadata"]["annotations"].remove(key) }
     // ingress-nginx exempts a CA's challenges from its global authentication, and they have their own source ranges.
     if case let paths = IngressView(ingress).paths, !paths.isEmpty, paths.allSatisfy(\.isACME) { return }
     for (key, value) in settings.sorted(by: { $0.key < $1.key }) {

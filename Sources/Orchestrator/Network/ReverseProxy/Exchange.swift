@@ -196,6 +196,7 @@ final class Exchange {
   /// The client is gone.
   func cancel() {
     terms?.task?.cancel()
+    terms?.verdict.permit = nil
     backend?.cancel()
     (client, backend) = (nil, nil)
   }
@@ -274,6 +275,7 @@ final class Exchange {
   func responseEnd(trailers: [HeaderField]) {
     let client = client
     (self.client, backend) = (nil, nil)
+    terms?.verdict.permit = nil
     client?.sendEnd(trailers: trailers)
   }
 

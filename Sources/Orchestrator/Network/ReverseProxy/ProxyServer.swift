@@ -168,7 +168,11 @@ public final class ProxyServer: Sendable {
     let writer = DirectWriter()
     try pipeline.addHandler(writer)
     func addHandlers(for origin: Origin) throws {
-      if isTLS { try pipeline.addHandler(NIOSSLServerHandler(context: tls)) }
+      if isTLS {
+        let handler: NIOSSLServerHandler = NIOSSLServerHandler(context: tls)
+        origin.tls = handler
+        try pipeline.addHandler(handler)
+      }
       try pipeline.addHandler(HTTP1Client(from: origin, plain: isTLS ? nil : writer, on: loop))
     }
     let proxies = settings.trustedProxies

@@ -7,12 +7,14 @@ import Synchronization
 
 /// Does once for the cluster what the nodes' `martlet ingress` would each do: keeps the IngressClass `martlet` with
 /// the record of `IngressOwners`, writes the nodes' addresses into the status of its Ingresses, and reports the
-/// Ingresses' problems as events.
+/// Ingresses' problems as events. It also renews their copies of ingress-nginx's ConfigMap.
 final class IngressController: Sendable {
   private enum Key: Hashable {
     case ownClass
     case reach
     case ingress(ObjectKey)
+    /// The copy has its own key, so that a webhook that refuses the write doesn't hold up the status.
+    case nginxCopy(ObjectKey)
   }
 
   /// The problems and addresses that were last reported for an Ingress.
@@ -36,6 +38,8 @@ final class IngressController: Sendable {
   private static let byOutsidePort: String = "outside port"
   /// Pods, by `IngressReach.sockets`.
   private static let bySocket: String = "socket"
+  /// The ConfigMaps that an Ingress may follow, all under the empty string.
+  private static let ofNginx: String = "ingress-nginx"
 
   private let context: ControllerContext
   private let ingresses: Informer
@@ -63,6 +67,7 @@ final class IngressController: Sendable {
       self.queue.add(.ownClass)
     }
     followReach()
+    followNginxConfigMaps()
     follow(.services) { $0.backends.map(\.service) }
     follow(.secrets) { $0.certificates.map(\.secret) + [NginxAnnotations($0).passwords?.name].compactMap { $0 } }
   }
@@ -73,6 +78,7 @@ final class IngressController: Sendable {
       case .ownClass: try await self.keepClass()
       case .reach: self.updateReach()
       case .ingress(let key): try await self.reconcile(key)
+      case .nginxCopy(let key): try await self.renewNginxCopy(key)
       }
     }
     await reconciler.run()
@@ -99,6 +105,28 @@ final class IngressController: Sendable {
       let before: [String] = if case .updated(let old, _) = change { IngressReach.sockets(of: old) } else { [] }
       if change.movesHostPort || before != IngressReach.sockets(of: change.object) { changed() }
     }
+  }
+
+  private func followNginxConfigMaps() {
+    @Sendable func renew(_ ingresses: [Value]) {
+      for ingress in ingresses { queue.add(.nginxCopy(ObjectKey(ingress)), after: Self.patience) }
+    }
+    context.informer(.configMaps).addIndex(Self.ofNginx) { NginxConfigMap.isFollowable($0) ? [""] : [] }
+    context.informer(.configMaps).addHandler { change in
+      if NginxConfigMap.isFollowable(change.object) { renew(self.ingresses.list()) }
+    }
+    classes.addHandler { change in
+      if change.object["spec"]["controller"].string == NginxConfigMap.controller { renew(self.ingresses.list()) }
+    }
+    ingresses.addHandler { renew([$0.object]) }
+  }
+
+  private func renewNginxCopy(_ key: ObjectKey) async throws {
+    guard let ingress: Value = ingresses.get(key) else { return }
+    var renewed: Value = ingress
+    NginxConfigMap.follow(
+      { context.informer(.configMaps).list(index: Self.ofNginx, "") }, in: &renewed, among: classes.list())
+    if renewed != ingress { try await context.client.update(ingresses.type, renewed) }
   }
 
   @discardableResult

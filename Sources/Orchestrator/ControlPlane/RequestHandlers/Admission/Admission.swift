@@ -11,7 +11,7 @@ import Primitives
 /// |---|---|
 /// | admit | a new object's namespace exists and isn't on its way out; some namespaces stay |
 /// | mutate | a pod's service account, tolerations, priority, runtime class and amounts; a claim's and an ingress's class, and what keeps volumes in use; what keeps pods off new nodes |
-/// | mutateUpdate | a pod keeps its default tolerations and its priority; a resize gets the limit ranges' defaults |
+/// | mutateUpdate | a pod keeps its default tolerations and its priority; a resize gets the limit ranges' defaults; an ingress keeps the protections of ingress-nginx's ConfigMap |
 /// | validateMutated | ServiceAccount and RuntimeClass, for a new pod that a policy or a webhook has changed |
 /// | admitAmounts | pods and claims ask for what the namespace's limit ranges allow |
 /// | admitPriorityClass | one priority class at most is the default |
@@ -78,7 +78,7 @@ package struct Admission: Sendable {
     case ("", "persistentvolumeclaims"): return mutateClaim(&object)
     case ("networking.k8s.io", "ingresses"):
       mutateIngress(&object)
-      return copyNginxProtections(to: &object)
+      return NginxConfigMap.follow(nginxConfigMaps, in: &object, among: ingressClasses())
     case ("", "persistentvolumes"): return Self.add(VolumeView.protection, to: &object)
     case ("storage.k8s.io", "volumeattributesclasses"): return Self.add("kubernetes.io/vac-protection", to: &object)
     case ("resource.k8s.io", "resourceclaims"), ("resource.k8s.io", "resourceclaimtemplates"):
@@ -102,9 +102,16 @@ package struct Admission: Sendable {
     try object.checkGrowth("after admission plugins ran")
   }
 
-  /// An update of a pod keeps what admission gave it, where the client sends the pod as it once created it.
-  func mutateUpdate(_ pod: inout Value, from old: Value, of resource: ResourceDefinition, subresource: String) {
-    guard resource.isPod else { return }
+  /// An update keeps what admission gave an object, where the client sends the object as it once created it.
+  func mutateUpdate(_ object: inout Value, from old: Value, of resource: ResourceDefinition, subresource: String) {
+    if resource.isPod {
+      mutatePodUpdate(&object, from: old, subresource: subresource)
+    } else if resource.plural == "ingresses", resource.kind.group == "networking.k8s.io", subresource.isEmpty {
+      keepNginxProtections(of: old, in: &object)
+    }
+  }
+
+  private func mutatePodUpdate(_ pod: inout Value, from old: Value, subresource: String) {
     if subresource == "resize", !PodView(old).isBeingDeleted {
       LimitRanges(limitRanges(PodView(old).namespace)).complete(&pod)
     }
@@ -149,11 +156,12 @@ package struct Admission: Sendable {
     }
   }
 
-  /// A site that only ingress-nginx's ConfigMap protects must not become public when Martlet serves its class.
-  private func copyNginxProtections(to ingress: inout Value) {
-    guard let name: String = IngressView(ingress).className, NginxConfigMap.isUsualClass(name, among: ingressClasses())
-    else { return }
-    NginxConfigMap(nginxConfigMaps()).annotate(&ingress)
+  /// A site that only ingress-nginx's ConfigMap protects must not become public through a full update. The controller
+  /// renews an existing copy, so that this server's cache never undoes a newer one.
+  private func keepNginxProtections(of old: Value, in ingress: inout Value) {
+    NginxConfigMap.keepCopy(of: old, in: &ingress)
+    if AnyObjectView(ingress).annotations.has(NginxConfigMap.sourcesAnnotation) { return }
+    NginxConfigMap.follow(nginxConfigMaps, in: &ingress, among: ingressClasses())
   }
 
   /// No pod goes to a new node before the node controller has seen that it is ready. Source: Kubernetes,

@@ -8,8 +8,8 @@ import ReverseProxy
 
 /// Applies an Ingress's annotations to the requests of one of its paths.
 ///
-/// The order is: redirects, source ranges, CORS preflight, `app-root`, rewrite, password, external service.
-/// Preflights come before authentication, because browsers send them without credentials.
+/// The order is: TLS version, redirects, rate limits, source ranges, CORS preflight, `app-root`, rewrite, password,
+/// external service. Preflights come before authentication, because browsers send them without credentials.
 final class RouteFilter: Sendable {
   /// What the filters of a node share.
   struct Context: Sendable {
@@ -17,6 +17,7 @@ final class RouteFilter: Sendable {
     var redirectsToHTTPS: Bool = false
     var hasCertificate: @Sendable (_ host: String) -> Bool = { _ in false }
     var passwords: PasswordWatcher = PasswordWatcher()
+    var limiter: RateLimiter = RateLimiter()
     var auth: AuthClient = AuthClient(log: Logger(label: "ingress")) { _ in nil }
 
     func httpsScope(of settings: IngressSettings) -> HTTPSDemand.Scope {
@@ -30,6 +31,7 @@ final class RouteFilter: Sendable {
   private let rules: NginxAnnotations
   private let context: Context
   private let namespace: String
+  private let ingressKey: String
   /// The hosts of the path, or of all rules for a default backend.
   private let hosts: [String]
   private let tlsHosts: [String]
@@ -58,6 +60,7 @@ final class RouteFilter: Sendable {
     let filtersHTTPS =
       rules.isProtected || rules.cors != nil || path.map(settings.rewrites) == true || rules.appRoot != nil
       || rules.forwardedPrefix != nil || rules.redirect != nil || !rules.replacedHeaders.isEmpty
+      || rules.rateLimits != nil || rules.hsts != nil || rules.needsTLS13
     guard filtersHTTPS || context.httpsScope(of: settings) != .never else {
       return limits == RoutePolicy.Limits() ? nil : RoutePolicy(limits: limits, protection: nil)
     }
@@ -70,6 +73,7 @@ final class RouteFilter: Sendable {
 
   private init(_ path: IngressView.Path?, _ ingress: IngressView, _ settings: IngressSettings, _ context: Context) {
     (rules, namespace, self.context) = (settings.nginx, ingress.namespace, context)
+    ingressKey = ingress.key
     hosts = path.map { [$0.host] } ?? ingress.hosts
     tlsHosts = settings.tlsHosts
     httpsScope = context.httpsScope(of: settings)
@@ -86,12 +90,23 @@ final class RouteFilter: Sendable {
     var verdict = Verdict()
     let cors = rules.cors?.answer(to: request["origin"])
     verdict.responseFields = cors?.fields ?? []
+    if rules.needsTLS13, request.usesTLS12 { return verdict.refusing(.oldTLS) }
+    if let hsts = rules.hsts, request.isSecure, context.hasCertificate(onlyHost ?? request.host) {
+      verdict.responseFields.append(("Strict-Transport-Security", hsts))
+    }
     if let redirect = rules.redirect {
       let url = request.url(redirect.url, groups: groups(in: request))
       return verdict.refusing(Refusal(rawValue: redirect.status) ?? .found, [("Location", url)])
     }
     if !request.mayBeSecure, !isACME, needsHTTPS(request) {
       return verdict.refusing(.permanentRedirect, [("Location", "https://\(request.host)\(request.target)")])
+    }
+    if let limits = rules.rateLimits, !limits.exempt.covers(request.client) {
+      let sender: RateLimiter.Client = RateLimiter.Client(ingress: ingressKey, address: request.client)
+      guard let permit = context.limiter.admit(sender, under: limits) else {
+        return verdict.refusing(.tooManyRequests)
+      }
+      verdict.permit = permit
     }
     let hasLogin = !isACME && (rules.passwords != nil || rules.externalAuth != nil)
     // A range that has the load balancer's address would otherwise admit every client behind it.
@@ -164,7 +179,7 @@ final class RouteFilter: Sendable {
     guard let login = PasswordFile.Login(request["authorization"]) else { return conclude(false) }
     if let isRight = file.knownResult(of: login) { return conclude(isRight) }
     var waiting = verdict
-    waiting.deferred = { await file.verify(login).map(conclude) ?? verdict.refusing(.tooManyLogins) }
+    waiting.deferred = { await file.verify(login).map(conclude) ?? verdict.refusing(.tooManyRequests) }
     return waiting
   }
 

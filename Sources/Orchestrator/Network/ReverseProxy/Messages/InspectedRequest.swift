@@ -1,4 +1,5 @@
 import NIOCore
+import NIOSSL
 import Patterns
 import Primitives
 
@@ -13,6 +14,8 @@ public struct InspectedRequest: Sendable {
   public let mayBeSecure: Bool
   /// Whether `client` may be a load balancer that isn't trusted.
   public let mayBeProxy: Bool
+  /// Whether the connection to this proxy uses TLS 1.2.
+  public let usesTLS12: Bool
   private let head: ByteBuffer
 
   /// - Parameter received: the head as the client sent it.
@@ -20,6 +23,7 @@ public struct InspectedRequest: Sendable {
     (head, client, isSecure) = (request.head, origin.client, origin.isSecure)
     mayBeSecure = origin.isSecure || origin.claimsHTTPS(in: received)
     mayBeProxy = origin.hidesClient(in: received)
+    usesTLS12 = origin.tls?.tlsVersion == .tlsv12
   }
 
   public var method: String { head.withUnsafeReadableBytes { String(decoding: $0.word(0), as: UTF8.self) } }

@@ -1,5 +1,6 @@
 import Linux
 import NIOCore
+import NIOSSL
 import Primitives
 
 /// The details of a client's connection that backends receive in forwarding headers.
@@ -13,6 +14,8 @@ final class Origin {
   let fields: ByteBuffer
   /// A trusted proxy's `X-Forwarded-Host`.
   private(set) var forwardedHost: [UInt8]?
+  /// The connection's TLS, whose version is known only after the handshake.
+  var tls: NIOSSLServerHandler?
   /// Whether a trusted proxy has stated this origin.
   private var isStated: Bool = false
   private let local: IPAddress?
@@ -54,6 +57,7 @@ final class Origin {
     }
     let origin = Origin(client: client, local: local, port: port, isSecure: isSecure)
     origin.isStated = true
+    origin.tls = tls
     if let host = items("x-forwarded-host").last, !host.isEmpty, (try? Router.host(in: host)) != nil {
       origin.forwardedHost = Array(host)
     }

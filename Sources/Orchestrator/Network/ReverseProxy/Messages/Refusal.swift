@@ -14,7 +14,8 @@ public enum Refusal: Int, Error {
   case requestTimeout = 408
   case bodyTooLarge = 413
   case pathTooLong = 414
-  case tooManyLogins = 429
+  case oldTLS = 426
+  case tooManyRequests = 429
   case headTooLarge = 431
   case authenticationFailed = 500
   case unknownEncoding = 501
@@ -40,7 +41,8 @@ public enum Refusal: Int, Error {
     case .requestTimeout: "Request Timeout"
     case .bodyTooLarge: "Content Too Large"
     case .pathTooLong: "URI Too Long"
-    case .tooManyLogins: "Too Many Requests"
+    case .oldTLS: "Upgrade Required"
+    case .tooManyRequests: "Too Many Requests"
     case .headTooLarge: "Request Header Fields Too Large"
     case .authenticationFailed: "Internal Server Error"
     case .unknownEncoding: "Not Implemented"
@@ -68,7 +70,8 @@ public enum Refusal: Int, Error {
     case .requestTimeout: "408 the request did not arrive in time\n"
     case .bodyTooLarge: "413 the request body is too large\n"
     case .pathTooLong: "414 the path is too long for this host's regular expressions\n"
-    case .tooManyLogins: "429 too many passwords are waiting to be checked\n"
+    case .oldTLS: "426 this site requires TLS 1.3\n"
+    case .tooManyRequests: "429 too many requests\n"
     case .headTooLarge: "431 the request headers are too large\n"
     case .authenticationFailed: "500 the authentication service failed\n"
     case .unknownEncoding: "501 the only supported transfer encoding is chunked\n"

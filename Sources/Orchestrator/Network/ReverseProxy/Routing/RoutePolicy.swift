@@ -49,6 +49,8 @@ public struct Verdict: Sendable {
   public var responseFields: [TextField] = []
   /// The same, for statuses below 400 only.
   public var successFields: [TextField] = []
+  /// An object that the proxy releases when the response ends or the client leaves.
+  public var permit: (any AnyObject & Sendable)?
 
   public init() {}
 
