@@ -401,7 +401,9 @@ def force_new_cluster(day: StoreDay, cluster: Cluster) -> None:
 def split(day: StoreDay, cluster: Cluster) -> None:
     """The operator takes the majority for lost, and makes one member a cluster of its own while the others serve."""
     member = any_member(day, cluster)
-    snapshot = day.save(cluster) if day.choose("split by a restore", "split by force") == "split by a restore" else None
+    # A member that was forced before refuses the flag beside a cluster that serves.
+    ways = ["split by a restore"] + ([] if (member.data / "force-flag").exists() else ["split by force"])
+    snapshot = day.save(cluster) if day.choose(*ways) == "split by a restore" else None
     day.take_out(cluster, member)
     if snapshot:
         day.restore(snapshot, [member], [member])

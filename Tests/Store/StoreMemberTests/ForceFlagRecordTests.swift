@@ -14,10 +14,11 @@ import Testing
   @Test func theRecordFollowsTheLastStart() throws {
     try record.turnOff()
     #expect(try FileManager.default.contentsOfDirectory(atPath: folder.path).isEmpty)
+    #expect(try !record.wasUsed())
     try record.turnOn()
     #expect(try record.isOn())
     try record.turnOff()
-    #expect(try !record.isOn())
+    #expect(try !record.isOn() && record.wasUsed())
   }
 
   @Test(arguments: [1, 2] as [UInt64]) func aMemberThatAnEarlierReleaseForcedCounts(member: UInt64) throws {

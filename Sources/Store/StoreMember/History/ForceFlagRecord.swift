@@ -20,6 +20,12 @@ struct ForceFlagRecord {
     return saved.history.cause == .forceNewCluster && saved.history.forkedBy == saved.identity.member
   }
 
+  /// Whether the member has ever run with the flag.
+  func wasUsed() throws(PersistenceError) -> Bool {
+    if try read() != nil { return true }
+    return try isOn()
+  }
+
   /// Call this once the flag has done its work.
   func turnOn() throws(PersistenceError) {
     if try read() != Self.on { try fileSystem.replace(Self.name, in: directory, with: Self.on) }

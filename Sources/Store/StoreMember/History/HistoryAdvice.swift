@@ -45,6 +45,12 @@ struct HistoryAdvice {
     + "member from its cluster, so nothing was changed. Remove the flag or ETCD_FORCE_NEW_CLUSTER, and start the member. "
     + "If the other members are lost for good, stop it then, and start it once more with the flag"
 
+  static func needlessForceFlag(of member: NodeID, servingAt url: String) -> String {
+    "--force-new-cluster is still set, but this member's cluster serves with a quorum at \(url). The flag would split "
+      + "the member from that cluster, so nothing was changed. Remove the flag or ETCD_FORCE_NEW_CLUSTER, and start the "
+      + "member. To make a cluster of its own of this data, first run 'etcdctl member remove \(member)' there"
+  }
+
   func copy(of member: NodeID, at url: String) -> String {
     "\(directory) is a copy of member \(member), which runs at \(url). To make a cluster of its own of the copy, start it "
       + "once with --force-new-cluster. To move the member here, stop the original first, and copy its directory again"

@@ -92,6 +92,19 @@ struct HistoryStart {
     throw StartFailure(HistoryAdvice.forgottenForceFlag)
   }
 
+  /// Refuses a `--force-new-cluster` that is back after a start without it, while the member's cluster serves.
+  private func refuseRepeatedFlag(of standing: MemberStanding, beside quorum: (url: String, position: ClusterPosition))
+    async throws
+  {
+    guard try forceFlag.wasUsed(),
+      let own = quorum.position.members.first(where: { $0.id == standing.identity.member }),
+      own.formerURL(beside: configuration.ownPeerURLs) == nil
+    else { return }
+    // A test copy may have kept its original's --initial-cluster.
+    for url in own.peerURLs where await repair.runsOriginal(of: standing, at: url) { return }
+    throw StartFailure(HistoryAdvice.needlessForceFlag(of: own.id, servingAt: quorum.url))
+  }
+
   /// The log has the id too, and the peers have the rest, so damage to the file loses nothing.
   private func savedHistory(of identity: ClusterIdentity) throws -> ClusterHistory? {
     do { return try files.load(of: identity) } catch {
@@ -106,7 +119,9 @@ struct HistoryStart {
     _ disk: ReplicaDisk
   ) async throws -> ClusterHistory {
     let parent: MemberStanding = MemberStanding(disk.identity, history: plan.history)
-    let survivor: String? = await barrier(from: plan.peers, as: parent)?.url
+    let quorum: (url: String, position: ClusterPosition)? = await barrier(from: plan.peers, as: parent)
+    if cause == .forceNewCluster, let quorum { try await refuseRepeatedFlag(of: parent, beside: quorum) }
+    let survivor: String? = quorum?.url
     let (history, removed): (ClusterHistory, [ClusterMember])
     do {
       try OwnSnapshots.forget(in: configuration.dataDirectory)

@@ -118,6 +118,22 @@ extension StoreConformance {
       }
     }
 
+    @Test("A --force-new-cluster that is back is refused until the member's cluster has no quorum")
+    func repeatedForceFlag() throws {
+      let cluster = try StoreCluster(members: 3)
+      let others = Etcdctl(endpoints: cluster.members.dropFirst().map(\.endpoint).joined(separator: ","))
+      #expect(cluster.stop(0) == 0)
+      // A recovery with the flag, and a later start without it, leave this record.
+      try "off\n".write(toFile: cluster.dataDirectory(of: 0) + "/force-flag", atomically: false, encoding: .utf8)
+      #expect(waitUntil(seconds: 20) { (try? others(["put", "a", "1"])) == "OK\n" })
+      try cluster.start(0, flags: ["--force-new-cluster"])
+      #expect(waitUntil(seconds: 20) { cluster.members[0].process?.isRunning == false })
+      #expect(cluster.log(of: 0).contains("serves with a quorum"), "\(cluster.log(of: 0))")
+      for index in cluster.members.indices { cluster.kill(index) }
+      try cluster.start(0, flags: ["--force-new-cluster"])
+      #expect(waitUntil(seconds: 20) { isHealthy(cluster.members[0].clientPort) }, "\(cluster.log(of: 0))")
+    }
+
     @Test("The log may lie in a folder of its own, which is remembered")
     func walDir() throws {
       let folder = TestFolder()
