@@ -23,6 +23,32 @@ import Testing
     return (cluster, leader, away)
   }
 
+  @Test("A member that has missed a bump gets a snapshot instead of that entry", arguments: [false, true])
+  func missedBump(afterRestart: Bool) throws {
+    let cluster = try CoreCluster(members: 3)
+    cluster.tick(30)
+    let leader = try #require(cluster.leader)
+    let away = (leader + 1) % 3
+    cluster.isolated = [away]
+    let bump = CommandBatch.bump(from: cluster.cores[leader].view.compactRevision.rawValue, to: 1_000)
+    cluster.act(leader) { $0.submit(ProposalBatch(commands: bump, tokens: [1], sink: RecordingSink())) }
+    cluster.tick(2)
+    let index = cluster.cores[leader].lastApplied
+    for member in 0..<3 where member != away {
+      for isDone in [false, true] {
+        var answer: Bool?
+        cluster.act(member) { answer = $0.coverWithSnapshot(through: index) }
+        #expect(answer == isDone)
+      }
+      if afterRestart { try cluster.restart(member) }
+    }
+    var loads = 0
+    cluster.onLoading = { _, _ in loads += 1 }
+    cluster.isolated = []
+    cluster.tick(60)
+    #expect(loads == 1 && cluster.cores[away].view.revision == Revision(1_000))
+  }
+
   @Test("A follower drops its state before it loads a snapshot, and refuses reads meanwhile")
   func oneStateAtATime() throws {
     let (cluster, leader, away) = try clusterWithOneBehind()

@@ -176,7 +176,9 @@ extension SnapshotTool {
         }
         try place.settle()
         printError("restored snapshot \(name)")
-        print("restored \(place.directory) at revision \(revision)")
+        let outcome: String =
+          bumpsAtStart ? "\(saved) of the backup; the members raise the revision when they first meet" : "\(revision)"
+        print("restored \(place.directory) at revision \(outcome)")
       } catch {
         throw StartFailure("cannot restore \(name)", cause: error)
       }

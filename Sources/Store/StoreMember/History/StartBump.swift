@@ -8,6 +8,9 @@ import Replica
 
 /// Carries out a member's `PendingBump`, before the member serves clients. `RevisionBump` says why.
 struct StartBump {
+  /// How long clients wait for the snapshot after a bump. A full disk must not keep the member from serving.
+  private static let snapshotTimeout: Duration = .seconds(20)
+
   private let files: HistoryFiles
   /// `--bump-revision`; nil for the default.
   private let amount: Int64?
@@ -51,12 +54,24 @@ struct StartBump {
       try await bump(replica, from: restored, by: amount ?? RevisionBump.clearing(used, from: restored))
     }
     if replica.view.compactRevision.rawValue > restored {
-      // Earlier releases don't know the command. With a snapshot behind it, they never have to apply it.
-      await replica.withCore { $0.takeSnapshotSoon() }
       report(replica.view.compactRevision)
+      guard try await coverWithSnapshot(replica) else { return }
     }
     // A full disk must not keep the member from serving. The next start then finds that nothing is left to do.
     try? files.endBump()
+  }
+
+  /// Waits for a snapshot that includes the bump, so that an earlier release can start from this member's files.
+  ///
+  /// - Returns: false if there is none in time. The bump then stays pending, and the next start tries again.
+  private func coverWithSnapshot(_ replica: ReplicaService) async throws -> Bool {
+    guard let index: LogIndex = await replica.withCore({ $0.lastApplied }) else { return false }
+    let deadline: ContinuousClock.Instant = .now + Self.snapshotTimeout
+    while await replica.withCore({ $0.coverWithSnapshot(through: index) }) != true {
+      guard ContinuousClock.now < deadline else { return false }
+      try await Task.sleep(for: .milliseconds(5))
+    }
+    return true
   }
 
   /// Proposes the bump until it is applied. The first founder's command counts, and the others have no effect.

@@ -49,6 +49,7 @@ extension StoreConformance {
         ]
         let restored = try util(["restore", file] + identity)
         #expect(restored.status == 0, "\(restored.errors)")
+        #expect(restored.output.contains("at revision 23 of the backup; the members raise"), "\(restored.output)")
         #expect(try util(["restore", file] + identity).status == 1, "never over other data")
         members.append(
           try Peers.martlet!.start(

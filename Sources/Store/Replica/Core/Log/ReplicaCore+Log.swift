@@ -109,13 +109,16 @@ extension ReplicaCore {
   }
 
   mutating func logRead(_ read: LogReadJob, _ result: DiskResult, for request: LogRead) {
+    // Whoever can't have the entries gets a snapshot, which must be newer than they are. Until it is there the peer asks
+    // again.
+    let needsSnapshot = request.from > snapshots.newest.metadata.index && !snapshots.mustReplace && !snapshots.isTaking
     do {
       let entries = try wal.entries(of: read, from: result)
-      raft.entriesRead(LogReadAnswer(request: request, entries: entries))
+      let isWithheld = hasAppliedBump(among: entries)
+      if isWithheld, needsSnapshot { snapshots.mustReplace = true }
+      raft.entriesRead(LogReadAnswer(request: request, entries: isWithheld ? nil : entries))
     } catch {
-      // Whoever lacks them gets a snapshot, which must be newer than they are. Until it is there the peer asks again.
-      let isMissing = request.from > snapshots.newest.metadata.index
-      if error.code != .released, isMissing, !snapshots.mustReplace, !snapshots.isTaking {
+      if error.code != .released, needsSnapshot {
         effects.warnings.append(
           ReplicaWarning(
             "old entries could not be read for {peer}: {error}", ["peer": request.peer, "error": "\(error)"]))

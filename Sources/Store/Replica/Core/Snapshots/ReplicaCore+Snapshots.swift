@@ -85,9 +85,6 @@ extension ReplicaCore {
 
   // MARK: Taking
 
-  /// Takes a snapshot of everything that has been applied, however little that is.
-  public mutating func takeSnapshotSoon() { snapshots.mustReplace = true }
-
   private mutating func takeSnapshot() {
     // Don't take a snapshot while a received one is pending: its view would keep the outgoing state in memory. Don't
     // take one early in a repair either: the member list is then the current one, not the one at the applied entry.
