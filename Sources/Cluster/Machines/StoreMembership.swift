@@ -4,6 +4,7 @@ import EtcdProto
 import EtcdTransport
 import Foundation
 import Primitives
+import StoreMember
 import SwiftProtobuf
 
 /// Adds, moves and removes machines' members of the store.
@@ -17,13 +18,17 @@ public final class StoreMembership: Sendable {
   private let client: MessageClient
 
   /// - Parameters:
-  ///   - directory: the data directory that holds the client certificate; nil for members on the loopback.
+  ///   - directory: the machine's data directory, which has the client certificate, and shows who may listen on the
+  ///     loopback. Nil only for endpoints that `DataDirectory.storeEndpoints` has just checked.
   ///   - timeout: for connecting and for a call, instead of the defaults.
   public init(endpoints: [String], directory: String? = nil, timeout: Duration? = nil) throws {
     let parsed = endpoints.compactMap { StoreClient.Endpoint($0) }
     guard !parsed.isEmpty else { throw StartFailure("no member of the store is known") }
     var settings = MessageClient.Settings(endpoints: parsed)
     if let directory {
+      settings.guardConnect = { StoreGuard.verifyingListeners($0, ofStoreIn: directory + "/store") }
+    }
+    if let directory, parsed.contains(where: \.isSecure) {
       settings.tls = try StoreCredentials(directory: directory).clientTLS()
     } else {
       settings.callTimeout = .seconds(1)
@@ -90,7 +95,7 @@ public final class StoreMembership: Sendable {
   /// - Returns: what the members report, each error after its member's name, and the members that don't answer.
   public static func leaderlessReport(directory: String) async -> (errors: [String], silent: [String])? {
     func connect(_ url: String) throws -> StoreMembership {
-      try StoreMembership(endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil, timeout: .seconds(1))
+      try StoreMembership(endpoints: [url], directory: directory, timeout: .seconds(1))
     }
     for endpoint in (try? DataDirectory.lastStoreEndpoints(directory)) ?? [] {
       guard let list = try? await connect(endpoint).list() else { continue }

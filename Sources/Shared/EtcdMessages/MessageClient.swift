@@ -25,6 +25,8 @@ public final class MessageClient: Sendable {
     public var connectTimeout = Duration.seconds(2)
     /// For one call, over all endpoints.
     public var callTimeout = Duration.seconds(5)
+    /// Wraps each attempt to connect, for example to check who listens.
+    public var guardConnect: @Sendable (@escaping StoreClient.Connect) -> StoreClient.Connect = { $0 }
 
     public init(endpoints: [StoreClient.Endpoint]) { self.endpoints = endpoints }
   }
@@ -174,8 +176,7 @@ public final class MessageClient: Sendable {
     if let known = self.token.withLock({ $0 }) {
       token = known
     } else {
-      let anonymous = try await HTTP2Transport.connector(tls: { [settings] in settings.tls })(
-        endpoint, settings.connectTimeout)
+      let anonymous = try await open(endpoint, [])
       defer { anonymous.close() }
       guard let given = try await logIn(user, anonymous) else {
         return try await open(endpoint, metadata)
@@ -189,8 +190,8 @@ public final class MessageClient: Sendable {
   private func open(
     _ endpoint: StoreClient.Endpoint, _ metadata: [HeaderField]
   ) async throws(StoreError) -> any CallTransport {
-    try await HTTP2Transport.connector(tls: { [settings] in settings.tls }, metadata: metadata)(
-      endpoint, settings.connectTimeout)
+    let connect: StoreClient.Connect = HTTP2Transport.connector(tls: { [settings] in settings.tls }, metadata: metadata)
+    return try await settings.guardConnect(connect)(endpoint, settings.connectTimeout)
   }
 
   /// - Returns: nil where the store asks nobody who they are: as with etcd, the user is then of no effect.

@@ -1,5 +1,6 @@
 import EtcdTransport
 import Glibc
+import Linux
 import Logging
 import NIOCore
 import NIOPosix
@@ -51,12 +52,29 @@ public struct StoreGuard: Sendable {
   /// Makes the API server's store client verify the listening process, since any user can take the port of a member
   /// that is down or was removed.
   public static func verifyingListeners(_ connect: @escaping StoreClient.Connect) -> StoreClient.Connect {
+    verifying(connect) { (endpoint) async throws(StoreError) in try await verifyListener(at: endpoint) }
+  }
+
+  /// Makes a client connect only to endpoints that are `isSafe`. A machine without members in `folder` uses a store
+  /// that any user may run.
+  public static func verifyingListeners(_ connect: @escaping StoreClient.Connect, ofStoreIn folder: String)
+    -> StoreClient.Connect
+  {
+    verifying(connect) { (endpoint) async throws(StoreError) in
+      if !Disk.names(in: folder).isEmpty { try await verifyListener(at: endpoint, ofStoreIn: folder) }
+    }
+  }
+
+  private static func verifying(
+    _ connect: @escaping StoreClient.Connect,
+    with verify: @escaping @Sendable (StoreClient.Endpoint) async throws(StoreError) -> Void
+  ) -> StoreClient.Connect {
     { (endpoint, timeout) async throws(StoreError) in
       if endpoint.isSecure || endpoint.socketPath != nil { return try await connect(endpoint, timeout) }
       // Also check before connecting: an impostor could accept, and stall the handshake until the member is back.
-      try await verifyListener(at: endpoint)
+      try await verify(endpoint)
       let transport = try await connect(endpoint, timeout)
-      do throws(StoreError) { try await verifyListener(at: endpoint) } catch {
+      do throws(StoreError) { try await verify(endpoint) } catch {
         transport.close()
         throw error
       }
@@ -83,11 +101,33 @@ public struct StoreGuard: Sendable {
     let trust: LocalTrust = LocalTrust(users: [facts.st_uid])
     // Where the kernel names no owners, only a store that trusts everybody can run.
     return (try? trust.isTrusted(listenerAt: .makeAddressResolvingHost(endpoint.host, port: endpoint.port))) != false
+      || kernelHidesOwners
   }
 
+  /// Whether the kernel doesn't even report this process's own listener. Without `tcp_diag` it finds no socket at all.
+  private static let kernelHidesOwners: Bool = {
+    let probe: Int32 = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    guard probe >= 0 else { return false }
+    defer { close(probe) }
+    var address: sockaddr_in = sockaddr_in()
+    address.sin_family = sa_family_t(AF_INET)
+    address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+    var size: socklen_t = socklen_t(MemoryLayout<sockaddr_in>.size)
+    let isListening: Bool = withUnsafeMutablePointer(to: &address) { pointer in
+      pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+        bind(probe, $0, size) == 0 && listen(probe, 1) == 0 && getsockname(probe, $0, &size) == 0
+      }
+    }
+    do { return try isListening && TCPSocketOwner.find(SocketAddress(address), peer: nil) == nil } catch {
+      return false
+    }
+  }()
+
   /// Fails unless the endpoint `isSafe`.
-  public static func verifyListener(at endpoint: StoreClient.Endpoint, ofStoreIn folder: String) async throws {
-    if try await NIOThreadPool.singleton.runIfActive({ isSafe(endpoint, ofStoreIn: folder) }) { return }
+  public static func verifyListener(at endpoint: StoreClient.Endpoint, ofStoreIn folder: String)
+    async throws(StoreError)
+  {
+    if (try? await NIOThreadPool.singleton.runIfActive({ isSafe(endpoint, ofStoreIn: folder) })) == true { return }
     throw StoreError(.unavailable, "can't connect to \(endpoint): no trusted process listens there")
   }
 

@@ -45,7 +45,7 @@ extension Installation {
 
   private func members(at url: String, isLinearizable: Bool = false) async throws -> MemberList {
     let store = try StoreMembership(
-      endpoints: [url], directory: url.hasPrefix("https:") ? directory : nil, timeout: Checkup.Limits.answer / 2)
+      endpoints: [url], directory: directory, timeout: Checkup.Limits.answer / 2)
     return try await Self.answer {
       // Retry, so that a leader election isn't reported as a lost quorum.
       for _ in 0..<(isLinearizable ? 12 : 2) {

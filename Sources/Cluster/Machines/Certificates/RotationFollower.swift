@@ -3,6 +3,7 @@ import Diagnostics
 import EtcdTransport
 import Logging
 import Primitives
+import StoreMember
 
 /// A control-plane machine's side of a rotation, for one run of its parts.
 public final class RotationFollower {
@@ -21,9 +22,15 @@ public final class RotationFollower {
   public private(set) var failure: String?
 
   /// Nil where the supervisor can't reach the store by itself.
-  public init?(directory: String, endpoints: [String], address: IPAddress, externalAddress: IPAddress?, nodes: [String])
-  {
-    let connect: StoreClient.Connect = StoreFallback(directory: directory).wrapping(HTTP2Transport.connector())
+  ///
+  /// - Parameter isOwnStore: whether the endpoints are those of the machine's own members.
+  public init?(
+    directory: String, endpoints: [String], isOwnStore: Bool, address: IPAddress, externalAddress: IPAddress?,
+    nodes: [String]
+  ) {
+    let plain: StoreClient.Connect = HTTP2Transport.connector()
+    let connect: StoreClient.Connect = StoreFallback(directory: directory)
+      .wrapping(isOwnStore ? StoreGuard.verifyingListeners(plain, ofStoreIn: directory + "/store") : plain)
     // A short timeout, because the supervisor can't restart a part while it waits for the store.
     guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(1), connect: connect),
       let recordsAtStart = RotationRecords(endpoints: endpoints, timeout: .seconds(5), connect: connect)

@@ -55,7 +55,9 @@ final class HistoryWatch: Sendable {
   init(shape: ClusterShape) throws {
     self.shape = shape
     probe = HistoryProbe(directory: shape.directory, shape.state)
-    ownMember = try shape.members.isEmpty ? nil : StoreMembership(endpoints: shape.members.map(\.clientURL))
+    ownMember =
+      try shape.members.isEmpty
+      ? nil : StoreMembership(endpoints: shape.members.map(\.clientURL), directory: shape.directory)
     state = Mutex(State(plan: try HistoryPlan(directory: shape.directory), saved: shape.history))
   }
 

@@ -20,7 +20,8 @@ struct RestoredStore: Part {
     // A replacement may have rung while the store was electing its leader.
     try await watch.answerCalls()
     guard watch.record.isFresh, !shape.members.isEmpty else { return }
-    let store: StoreMembership = try StoreMembership(endpoints: shape.members.map(\.clientURL))
+    let store: StoreMembership = try StoreMembership(
+      endpoints: shape.members.map(\.clientURL), directory: shape.directory)
     var failure: String?
     func cause() -> String? { failure }
     try await processes.wait("the restored store", "", cause: cause) {

@@ -17,7 +17,8 @@ struct KeyOrders: Part {
     follower = RotationFollower(
       directory: shape.directory,
       endpoints: shape.isWorker ? [] : shape.endpoints.split(separator: ",").map(String.init),
-      address: shape.address, externalAddress: shape.externalAPIAddress, nodes: shape.nodes.map(\.name))
+      isOwnStore: shape.options.foreignStore == nil, address: shape.address, externalAddress: shape.externalAPIAddress,
+      nodes: shape.nodes.map(\.name))
   }
 
   func start() async throws {

@@ -97,7 +97,7 @@ final class StoreMembers: Part {
     let endpoints: [String] = (state.store?.peers ?? []) + shape.members.map(\.clientURL)
     try await processes.wait("the store's other members", "") {
       let store: StoreMembership? = try? StoreMembership(endpoints: endpoints.shuffled(), directory: shape.directory)
-      return (try? await store?.list(isLinearizable: true)) != nil
+      return (try? await store?.list(isLinearizable: true, timeout: StoreMembership.slowCall)) != nil
     }
   }
 
@@ -127,7 +127,9 @@ final class StoreMembers: Part {
 
   /// A member that was stopped just as a join removed it never hears of that.
   private func retireIfRemoved(_ member: ClusterShape.Member, askingAt first: ClusterShape.Member) async {
-    guard let list = try? await StoreMembership(endpoints: [first.clientURL]).list(isLinearizable: true),
+    guard
+      let list = try? await StoreMembership(endpoints: [first.clientURL], directory: shape.directory).list(
+        isLinearizable: true),
       !list.members.contains(where: { $0.name == member.name || $0.peerURL == member.peerURL })
     else { return }
     try? processes.stopAndRetire("store-\(member.name)")
@@ -158,7 +160,7 @@ final class StoreMembers: Part {
   func noteMembers(timeout: Duration? = nil) async -> MemberList? {
     guard shape.isReachable, let first = shape.members.first, processes["store-\(first.name)"]?.isRunning == true
     else { return nil }
-    let membership = ownMember ?? (try? StoreMembership(endpoints: [first.clientURL]))
+    let membership = ownMember ?? (try? StoreMembership(endpoints: [first.clientURL], directory: shape.directory))
     ownMember = nil
     guard let list = try? await membership?.list(timeout: timeout) else { return nil }
     ownMember = membership

@@ -1,3 +1,4 @@
+import EtcdMessages
 import EtcdTransport
 import Foundation
 import StoreMember
@@ -15,6 +16,13 @@ import Testing
     let endpoint = StoreClient.Endpoint(host: "127.0.0.1", port: port)
     let path = folder.path
     await #expect(throws: StoreError.self) { try await StoreGuard.verifyListener(at: endpoint, ofStoreIn: path) }
+    try FileManager.default.createDirectory(atPath: path + "/m1", withIntermediateDirectories: false)
+    var settings = MessageClient.Settings(endpoints: [endpoint])
+    settings.callTimeout = .milliseconds(1)
+    settings.guardConnect = { StoreGuard.verifyingListeners($0, ofStoreIn: path) }
+    let client = MessageClient(settings)
+    let refusal = await #expect(throws: StoreError.self) { try await client.connect() }
+    #expect(refusal?.message.hasSuffix("no trusted process listens there") == true)
     try #require(chown(path, 65_534, 0) == 0)
     try await StoreGuard.verifyListener(at: endpoint, ofStoreIn: path)
   }
