@@ -38,17 +38,16 @@ extension ImageStore {
     try locked {
       let known: [Value] = try descriptors()
       var kept: [Value] = known.filter { Self.name(of: $0).map(names.contains) != true }
-      // A pulled image stays under its digest until it is collected, because pods may name it so. An import that a pull
-      // replaces stays too, as it may be the only copy. One that another import replaces goes: nothing would collect it.
+      // A replaced image stays under its digest, because pods may name it so. An import that a pull replaces may be the
+      // only copy, and stays for good. Any other one may be collected once no pod uses it.
       let isPull: Bool = entries.contains { $0["annotations"].has(Self.pulledAnnotation) }
-      for var old in known
-      where Self.name(of: old).map(names.contains) == true && (isPull || old["annotations"].has(Self.pulledAnnotation))
-      {
+      for var old in known where Self.name(of: old).map(names.contains) == true {
         guard let pinned: String = Self.pinnedName(of: old),
           !entries.contains(where: { Self.pinnedName(of: $0) == pinned }),
           !kept.contains(where: { Self.name(of: $0) == pinned })
         else { continue }
         for key in [Self.fullNameAnnotation, Self.nameAnnotation] { old["annotations"][key] = Value(pinned) }
+        if !isPull { old["annotations"][Self.pulledAnnotation] = "true" }
         kept.append(old)
       }
       try writeIndex(kept + entries)

@@ -322,7 +322,7 @@ struct ImageStoreTests {
     }
   }
 
-  @Test(arguments: [true, false]) func `a moved tag leaves a pulled image under its digest`(isPulled: Bool) throws {
+  @Test(arguments: [true, false]) func `a moved tag leaves its image under its digest`(isPulled: Bool) throws {
     try withStore { store, layout in
       var releases: [Image] = []
       for release in ["one", "two", "two"] {
@@ -336,8 +336,9 @@ struct ImageStoreTests {
       }
       try store.sweep(now: .wallClock(), keepsDownloads: false)
       #expect(try store.find("app:1")?.id == releases[1].id)
-      #expect(try store.find("app@\(releases[0].manifest)")?.id == (isPulled ? releases[0].id : nil))
-      #expect(try store.descriptors().count == (isPulled ? 2 : 1))
+      #expect(try store.find("app@\(releases[0].manifest)")?.id == releases[0].id)
+      #expect(try store.find("app@\(releases[0].manifest)")?.isPulled == true, "so that it is collected")
+      #expect(try store.descriptors().count == 2)
       try store.remove([releases[0].manifest])
       #expect(!Disk.exists(store.layerPath(releases[0].layers[0])))
     }
