@@ -31,6 +31,7 @@ import Testing
     ("--quota-backend-bytes -1", "--quota-backend-bytes=8000000000", "(quota-backend-bytes)"),
     ("--election-timeout=5000", "", "(election-timeout)"),
     ("--auth-token=jwt,ttl=5m", "", "auth-token"),
+    ("--tls-min-version=TLS1.3", "", "tls-min-version"),
     ("--experimental-watch-progress-notify-interval=5s", "", "(watch-progress-notify-interval)"),
     ("--listen-client-urls=http://127.0.0.1:2379", "", ""),
     ("--listen-client-urls=http://127.0.0.1:2379,http://127.0.0.2:2379", "", "(listen-client-urls)"),

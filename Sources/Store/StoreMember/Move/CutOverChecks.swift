@@ -60,7 +60,7 @@ public struct CutOverChecks {
     compareURLs(etcd)
     compareAccess(etcd)
     for name in Self.tuning where etcd.values[name] != nil && member.values[name] == nil {
-      addDifference(name, etcd, "the default will apply", isRefusal: false)
+      addDifference(name, etcd, "the default will apply", isRefusal: Self.tlsRestrictions.contains(name))
     }
   }
 
@@ -79,6 +79,8 @@ public struct CutOverChecks {
 
   // MARK: Flags
 
+  /// Without these, the member would admit clients that etcd refuses.
+  private static let tlsRestrictions: Set<String> = ["cipher-suites", "tls-min-version"]
   private static let tuning: [String] = [
     "auth-token-ttl", "bcrypt-cost", "cipher-suites", "enable-grpc-gateway", "grpc-keepalive-interval",
     "grpc-keepalive-min-time", "grpc-keepalive-timeout", "heartbeat-interval", "max-concurrent-streams", "max-learners",
