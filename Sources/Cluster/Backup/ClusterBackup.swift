@@ -27,6 +27,8 @@ public struct ClusterBackup: Sendable {
   /// Microseconds since 1970; nil if the backup doesn't say.
   public let time: Int64?
   public private(set) var warnings: [String] = []
+  /// Whether an archive has lost the ranges that belong to its keys.
+  public private(set) var hasLostNetwork: Bool = false
   /// The state of the machine that wrote the archive; nil for a snapshot.
   private(set) var machine: MachineState?
 
@@ -63,9 +65,10 @@ public struct ClusterBackup: Sendable {
     self.machine = machine.flatMap { try? JSONDecoder().decode(MachineState.self, from: Data($0.json)) }
     if keys != nil, machine?.object == nil {
       // The archive may be the only copy of the cluster, so a restore goes on.
+      hasLostNetwork = true
       warnings.append(
-        "the archive's \(MachineState.fileName) is missing or damaged, so the cluster gets the default address ranges. "
-          + "If it had others, copy \"network\" from another machine's file before 'martlet up'")
+        "the archive's \(MachineState.fileName) is missing or damaged, so the address ranges are read from the "
+          + "cluster's objects")
     }
   }
 

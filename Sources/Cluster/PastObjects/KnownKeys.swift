@@ -29,9 +29,9 @@ public struct KnownKeys: Sendable {
 
   var finds: [Find] = []
   /// The data directory's own keys, unless they are a rehearsal's.
-  private var own: ClusterKeys?
+  var own: ClusterKeys?
   /// A line for each archive that couldn't be read.
-  public private(set) var warnings: [String] = []
+  public var warnings: [String] = []
 
   init(finds: [Find]) { self.finds = finds }
 
@@ -50,8 +50,13 @@ public struct KnownKeys: Sendable {
 
   /// The newest keys that rotations have made from `keys`; nil if none are known.
   ///
-  /// - Throws: if the newest rotation is known, but its keys are not.
+  /// - Throws: if the newest rotation is known but its keys are not, or if only an unreadable archive could show it.
   public func successor(of keys: ClusterKeys) throws(StartFailure) -> Find? {
+    if let warning: String = warnings.first, own?.mark.descends(from: keys.mark) != true {
+      throw StartFailure(
+        "\(warning). So credentials that were revoked after the backup might work again. Restore on one of the "
+          + "cluster's control-plane machines, or accept that with --undo-rotations; nothing was changed")
+    }
     let later: [Find] = rotations(after: keys)
     let newest: Find? = later.filter { $0.keys != nil }.max { left, right in
       (left.mark.serial, left.mark.caEnd, left.keys?.files.count ?? 0)

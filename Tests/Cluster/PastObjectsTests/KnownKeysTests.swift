@@ -55,6 +55,15 @@ struct KnownKeysTests {
     #expect(try known(undone).successor(of: renewed) == nil)
   }
 
+  @Test("an unreadable archive stops a restore, unless the machine has the cluster's keys itself")
+  func unreadableArchive() throws {
+    var keys: KnownKeys = known()
+    keys.warnings = ["cannot look for newer keys in the bucket"]
+    #expect(throws: StartFailure.self) { try keys.successor(of: first) }
+    keys.own = first
+    #expect(try keys.successor(of: first) == nil)
+  }
+
   @Test("a rotation whose keys are lost stops the restore")
   func lostKeys() throws {
     let renewed: ClusterKeys = try rotate([.renew])
