@@ -105,6 +105,9 @@ struct MovingOverTests {
     let url = "https://127.0.0.1:\(port)"
     try await run("until curl -skf -H 'Authorization: Bearer admin' \(url)/readyz; do sleep 0.2; done")
     try await body("kubectl --kubeconfig=/dev/null --server=\(url) --token=admin --insecure-skip-tls-verify")
+    // After a kill, the next server would wait for the master lease to expire.
+    server.signal(SIGTERM)
+    try await waitFor("kube-apiserver has stopped") { server.waitUntilExit(seconds: 0.01) }
   }
 
   @Test("to kube-apiserver and back, with its objects and node ports", .needs("etcd", "kubectl", "kubernetes"))

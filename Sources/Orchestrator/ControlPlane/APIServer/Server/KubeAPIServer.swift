@@ -168,6 +168,9 @@ public final class KubeAPIServer: Sendable {
   private let access: AccessKeeper
   private let admission: ConfiguredAdmission
   private let version: VersionKeeper
+  /// Finishes when the version is loaded, before which the server must neither fill its cache nor write objects.
+  private let versionLoad: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) =
+    AsyncStream.makeStream()
   let cache: WatchCache
   private let registry: Registry
   private let serviceRanges: [CIDR]
@@ -233,7 +236,7 @@ public final class KubeAPIServer: Sendable {
     source.follow(cache)
     version = VersionKeeper(
       emulated: configuration.emulatedVersion, hasStaticManifests: configuration.admission.hasStaticManifests,
-      store: backend, schemes: source, logger: logger)
+      store: backend, encryption: { store.configuration }, schemes: source, logger: logger)
     let roles = RoleAuthorizer(cache: cache, authorizesNodes: access.authorizesNodes)
     let accountTokens = try credentials.accountTokens(configuration)
     registry = Registry(
@@ -481,23 +484,27 @@ public final class KubeAPIServer: Sendable {
     await support
   }
 
-  /// Runs until cancelled, or until the cluster has a version that this server can't serve.
+  /// Runs until cancelled, until the cluster has a version that this server can't serve, or until a kube-apiserver
+  /// uses the store.
   private func keepSystemObjects() async throws {
     try await version.load()
+    if Task.isCancelled { return }
+    versionLoad.continuation.finish()
     let (bootstrap, first): (Bootstrap, KubernetesVersion) = (bootstrap(), version.current)
-    async let running: Void = bootstrap.run()
-    try await version.follow(from: first) { await bootstrap.followRaise() }
-    await running
+    try await withThrowingDiscardingTaskGroup { group in
+      group.addTask { await bootstrap.run() }
+      group.addTask { [version] in try await version.follow(from: first) { await bootstrap.followRaise() } }
+      group.addTask { [store] in try await ForeignServers.refuseHeartbeats(in: store) }
+    }
   }
 
   /// What requests need, and what looks after the server, until cancelled.
   private func runSupport() async {
     await withTaskGroup(of: Void.self) { group in
-      group.addTask { [access, cache, version] in
+      group.addTask { [access, cache, versionLoad] in
         // Until the cache is filled the server is not ready, and its refusals are 503.
         await access.load()
-        // `keepSystemObjects` reports the failure.
-        do { try await version.load() } catch { return }
+        for await _ in versionLoad.stream {}
         async let following: Void = access.follow()
         await cache.run()
         await following

@@ -16,6 +16,9 @@ package final class EncryptedStore: ObjectStore {
 
   private let store: any ObjectStore
   package let keys: EncryptionKeys
+  /// The heartbeats of a kube-apiserver that a watch has brought; see ``ForeignServers``.
+  let foreignHeartbeats: (stream: AsyncStream<StoreRecord>, continuation: AsyncStream<StoreRecord>.Continuation) =
+    AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
 
   package init(_ store: any ObjectStore, keys: EncryptionKeys) {
     self.store = store
@@ -90,6 +93,9 @@ package final class EncryptedStore: ObjectStore {
           keys.note(changes[index].kind == .put ? record : nil, at: record.modRevision)
           configuration = self.configuration
         } else if changes[index].kind == .put, Self.mayDiffer(changes[index].record, configuration) {
+          if ForeignServers.isHeartbeat(changes[index].record, configuration) {
+            foreignHeartbeats.continuation.yield(changes[index].record)
+          }
           Self.decrypt(&changes[index].record, configuration)
         }
       }

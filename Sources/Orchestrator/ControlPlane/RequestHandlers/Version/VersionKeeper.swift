@@ -29,9 +29,9 @@ package struct VersionSetting: ClusterSetting {
 
 /// Makes a server serve the cluster's version, even when that version is raised while the server runs.
 ///
-/// A store without the record is a new cluster if it has no namespaces, and otherwise a cluster that predates the
-/// record. So the record is written before the first namespace. A server that can't serve the cluster's version stops:
-/// at a lower one it would drop fields that the others accept.
+/// A store without the record is a new cluster if it has no namespaces. Otherwise it predates the record, or comes from
+/// kube-apiserver (``ForeignVersion``). So the record is written before the first namespace. A server that can't serve
+/// the cluster's version stops: at a lower one it would drop fields that the others accept.
 package final class VersionKeeper: Sendable {
   private static let retryInterval: Duration = .milliseconds(200)
 
@@ -41,14 +41,17 @@ package final class VersionKeeper: Sendable {
   private let hasStaticManifests: Bool
   private let setting: VersionSetting = VersionSetting()
   private let store: any ObjectStore
+  private let encryption: @Sendable () -> EncryptionConfiguration
   private let schemes: SchemeSource
   private let logger: Logger
   private let hasLoaded: Atomic<Bool> = Atomic(false)
 
   package init(
-    emulated: KubernetesVersion?, hasStaticManifests: Bool = false, store: any ObjectStore, schemes: SchemeSource,
-    logger: Logger
+    emulated: KubernetesVersion?, hasStaticManifests: Bool = false, store: any ObjectStore,
+    encryption: @escaping @Sendable () -> EncryptionConfiguration = { EncryptionConfiguration() },
+    schemes: SchemeSource, logger: Logger
   ) {
+    self.encryption = encryption
     self.hasStaticManifests = hasStaticManifests
     (self.emulated, self.store, self.schemes, self.logger) = (emulated, store, schemes, logger)
   }
@@ -57,11 +60,14 @@ package final class VersionKeeper: Sendable {
   package var current: KubernetesVersion { schemes.servedVersion }
 
   /// Reads the version, and gives a new cluster one. It waits for the store until the task is cancelled.
+  ///
+  /// - Throws: also if a kube-apiserver is using the store.
   package func load() async throws {
     while !Task.isCancelled {
       do {
         let namespaces: StoreQuery = StoreQuery(.prefix(Array("/registry/namespaces/".utf8)), limit: 1)
-        let first: KubernetesVersion = try await store.read(namespaces).records.isEmpty ? emulated ?? .newest : .oldest
+        guard try await store.read(namespaces).records.isEmpty else { return try await loadExisting() }
+        let first: KubernetesVersion = emulated ?? .newest
         let absent: KubernetesVersion? = first == .oldest ? first : nil
         return try serve(await setting.update(in: StoreSettings(store), absent: absent) { $0 ?? first })
       } catch let error as StoreError {
@@ -70,6 +76,27 @@ package final class VersionKeeper: Sendable {
         try? await Task.pause(for: Self.retryInterval)
       }
     }
+  }
+
+  private func loadExisting() async throws {
+    try await ForeignServers(store: store, encryption: encryption(), logger: logger).waitUntilGone()
+    if Task.isCancelled { return }
+    let foreign: ForeignVersion = ForeignVersion(store: store, encryption: encryption(), emulated: emulated)
+    let shown: KubernetesVersion? = try await foreign.read()
+    // Even 1.34 is recorded if the flag overrules the roles, or a start without the flag would raise the version.
+    let version: KubernetesVersion = try await setting.update(
+      in: StoreSettings(store), absent: shown == nil ? .oldest : nil
+    ) { stored in
+      let known: KubernetesVersion = stored ?? .oldest
+      guard let shown, shown > known else { return known }
+      return max(known, try foreign.served(after: shown))
+    }
+    try serve(version)
+    guard let shown else { return }
+    logger.log(
+      level: shown > version ? .warning : .notice,
+      "kube-apiserver {found} has served this store, and this server serves Kubernetes {version}",
+      metadata: ["found": "\(shown)", "version": "\(version)"])
   }
 
   /// Calls `onRise` whenever the version has risen above `first`, until the task is cancelled.
