@@ -364,7 +364,7 @@ folder("Tests/Cluster") {
 folder("Tests/Commands") {
   tests("CommandLineTests")
     .uses("Diagnostics StoreCommands StoreMember TestKit ClusterCommands Machines OrchestratorCommands ArgumentParser")
-    .uses("DeclaredFlags KubeAPI")
+    .uses("DeclaredFlags KubeAPI PastObjects")
   program("martlet-faults", strict + unoptimized, in: "FaultRun")
     .uses("Primitives Verification EtcdProto EtcdTransport HTTP2 TestKit ArgumentParser SwiftProtobuf")
   program("martlet-level-fixture", strict + unoptimized, in: "LevelFixture")

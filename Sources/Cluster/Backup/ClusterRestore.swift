@@ -23,6 +23,8 @@ public struct ClusterRestore {
   public var history: HistoryRecord = HistoryRecord()
   /// The keys that get other values than the backup has.
   public var puts: [(key: String, value: [UInt8])] = []
+  /// The texts of further files for the data directory, by their names. They hold no secrets.
+  public var files: [String: String] = [:]
 
   public init(directory: String, storePorts: [Int], bump: Int64) {
     self.directory = directory
@@ -53,6 +55,7 @@ public struct ClusterRestore {
       (history.claim.revision, history.wasSpare) = (revision, isSpare)
       try history.save(directory: staging.path)
       if let machine { try SecretFiles(directory: staging.path).write(MachineState.fileName, machine) }
+      for (name, text) in files { try SecretFiles(directory: staging.path).write(name, text, mode: 0o644) }
       try SecretFiles(directory: staging.path + "/store").sync()
     } catch {
       throw StartFailure("cannot restore \(origin): \(StagingFolder.reason(error)); nothing was changed").caused(
@@ -60,7 +63,7 @@ public struct ClusterRestore {
     }
     // The store is moved into place last, so that it is never paired with another cluster's keys.
     let new: [String] =
-      (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + [
+      files.keys.sorted() + (keys == nil ? [] : ["pki"]) + (machine == nil ? [] : [MachineState.fileName]) + [
         HistoryRecord.fileName, "store",
       ]
     var outdated: [String] = ["api-servers", BackupStatus.fileName, CopyMark.fileName]

@@ -47,6 +47,8 @@ struct TokenCommand: ParsableCommand {
       let (client, configuration) = try TokenCommand.connect(kubeconfig)
       let command =
         printJoinCommand ? try JoinCommand(configuration, directory: directory, isControlPlane: controlPlane) : nil
+      let kept: [String] =
+        printJoinCommand ? try KubeadmFlags(directory: directory).joinWords(isControlPlane: controlPlane) : []
       var random = SystemRandomNumberGenerator()
       func text(_ count: Int) -> String {
         String((0..<count).map { _ in TokenCommand.letters.randomElement(using: &random) ?? "a" })
@@ -74,7 +76,8 @@ struct TokenCommand: ParsableCommand {
         let made = try await client.create(.secrets, namespace: BootstrapToken.namespace, object)
         if controlPlane { try await JoinSecret.grant(made, tokenID: id, by: client) }
       }
-      print(command?.text(token: "\(id).\(secret)") ?? "\(id).\(secret)")
+      let line: String = command?.text(token: "\(id).\(secret)") ?? "\(id).\(secret)"
+      print(([line] + kept).joined(separator: " "))
     }
   }
 

@@ -13,9 +13,15 @@ import Supervisor
 
 extension UpOptions {
   /// - Throws: the first fault of the command's own flags, or else all flags that would keep a part from starting.
-  init(_ flags: UpCommand) throws {
+  init(_ typed: UpCommand) throws {
+    let kept: KubeadmFlags = try KubeadmFlags(directory: typed.machine.dataDir)
+    var flags: UpCommand = typed
+    flags.extraConfig = try kept.merged(with: typed.extraConfig)
     try self.init(withoutPartChecks: flags)
-    let lines: [String] = try refusals(of: flags).map(\.message)
+    let origin: String = " (from \(directory)/\(KubeadmFlags.fileName))"
+    let lines: [String] = try refusals(of: flags).map { refusal in
+      refusal.message + (kept.flags.contains { $0 == refusal.flag } ? origin : "")
+    }
     guard lines.isEmpty else { throw UsageFailures(lines) }
   }
 

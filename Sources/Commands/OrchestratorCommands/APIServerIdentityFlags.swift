@@ -57,7 +57,7 @@ struct APIServerIdentityFlags: ParsableArguments {
     DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection PersistentVolumeClaimResize RuntimeClass \
     CertificateApproval CertificateSigning DefaultIngressClass MutatingAdmissionWebhook ValidatingAdmissionPolicy \
     ValidatingAdmissionWebhook ResourceQuota MutatingAdmissionPolicy PodTopologyLabels NodeDeclaredFeatureValidator \
-    PodResizeValidator ClusterTrustBundleAttest
+    PodResizeValidator ClusterTrustBundleAttest CertificateSubjectRestriction
     """.split(separator: " ")
 
   func apply(to configuration: inout KubeAPIServer.Configuration) throws {

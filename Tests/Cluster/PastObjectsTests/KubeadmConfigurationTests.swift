@@ -52,6 +52,22 @@ import Testing
       ])
   }
 
+  @Test func pluginsAreSeparateAndTheAuditLogKeepsItsDefaults() throws {
+    let own: KubeadmConfiguration = try configuration(
+      """
+      apiServer:
+        extraArgs: {enable-admission-plugins: 'NodeRestriction,AlwaysPullImages,PodSecurity', audit-log-path: /log}
+      imageRepository: example.com
+      """, kubelet: "{enableDebuggingHandlers: false, logging: {verbosity: 2}}")
+    let restricting: [KubeadmSetting] = own.settings(network: nil, hasEncryptionFile: false).filter(\.mayRestrict)
+    #expect(
+      Set(restricting.map(\.name)) == [
+        "AlwaysPullImages", "PodSecurity", "audit-log-path", "audit-log-mode", "audit-log-maxbackup",
+        "enableDebuggingHandlers",
+      ])
+    #expect(Set(lines(own)).isSuperset(of: ["apiserver.audit-log-mode=blocking", "apiserver.audit-log-maxbackup=0"]))
+  }
+
   @Test func theVersionIsKept() throws {
     func served(_ stated: String, image: String = "", flag: String = "") throws -> KubernetesVersion {
       let pod: String = """

@@ -40,13 +40,14 @@ public struct KubeadmAdoption {
   }
 
   /// The keys and values that the restore writes.
-  public func puts(into state: PastState, version: KubernetesVersion) throws -> [(key: String, value: [UInt8])] {
+  public func puts(into state: PastState, version: KubeadmVersion) throws -> [(key: String, value: [UInt8])] {
+    let served: KubernetesVersion = try version.served()
     var puts: [(key: String, value: [UInt8])] = try state.puts(of: changed)
     puts += try created.map { (key: $0.key, value: try state.values.value(ofNew: $0.object, at: $0.key)) }
     // A store that Martlet's API server has served keeps the version that it has recorded.
     let setting: VersionSetting = VersionSetting()
-    if version != .oldest, try KeyPrefix(setting.key).keys(in: state.view, where: { _ in true }).isEmpty {
-      puts.append((setting.key, setting.encode(version)))
+    if version.isKnown, try KeyPrefix(setting.key).keys(in: state.view, where: { _ in true }).isEmpty {
+      puts.append((setting.key, setting.encode(served)))
     }
     return puts
   }
@@ -93,10 +94,10 @@ public struct KubeadmAdoption {
       let owner: String? = classes.first { AnyObjectView($0).name == name }?["spec"]["controller"].string
       let serving: [Controller] = controllers.filter { name == nil || name == $0.className || owner == $0.controller }
       var next: PastObject = ingress
-      NginxConfigMap(serving.compactMap { byKey[$0.configMap] }).annotate(&next.object)
+      NginxConfigMap.adopt(serving.compactMap { byKey[$0.configMap] }, in: &next.object)
       guard next.object != ingress.object else { continue }
       changed.append(next)
-      protected.append(next.object)
+      if !NginxConfigMap.copy(in: next.object).isEmpty { protected.append(next.object) }
     }
     guard !protected.isEmpty else { return }
     notes.append(

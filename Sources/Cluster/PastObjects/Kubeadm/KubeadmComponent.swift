@@ -21,6 +21,13 @@ struct KubeadmComponent {
     "systemReserved": "=", "kubeReserved": "=", "featureGates": "=",
   ]
 
+  /// The beginnings of the fields that restrict nothing.
+  private static let tuning: [Substring] = """
+    logging. healthz containerRuntimeEndpoint imageMaximumGCAge volumeStatsAggPeriod nodeStatus httpCheckFrequency \
+    failSwapOn clientConnection. conntrack. configSyncPeriod hostnameOverride oomScoreAdj ipvs. iptables.syncPeriod \
+    iptables.minSyncPeriod nftables.syncPeriod nftables.minSyncPeriod iptables.masqueradeBit nftables.masqueradeBit
+    """.split(separator: " ")
+
   /// - Parameter kept: the values that the restored cluster has anyway, by their fields.
   func settings(of document: Value, kept: [String: String]) -> [KubeadmSetting] {
     ConfigurationLeaf.all(in: document, maps: Self.maps).compactMap { leaf in
@@ -28,7 +35,8 @@ struct KubeadmComponent {
       return KubeadmSetting(
         origin: "\(kind)'s \(leaf.path)",
         fate: flags[leaf.path].map { .partFlag(part: part, name: $0, value: leaf.text) }
-          ?? .lost(reason: "Martlet's \(part) has no such setting"))
+          ?? .lost(reason: "Martlet's \(part) has no such setting"),
+        mayRestrict: !Self.tuning.contains(where: leaf.path.hasPrefix))
     }
   }
 

@@ -46,6 +46,7 @@ public struct KubeadmConfiguration {
     apiServer.timeoutForControlPlane=4m0s dns.disabled=false proxy.disabled=false
     """.split(separator: " "))
 
+  private static let pluginFlag: String = "enable-admission-plugins"
   private static let tokenFlagNames: [String] = ["service-account-issuer", "api-audiences", "service-account-jwks-uri"]
 
   /// Null where the cluster has none.
@@ -108,7 +109,7 @@ public struct KubeadmConfiguration {
 
   private func settings(of leaf: ConfigurationLeaf) -> [KubeadmSetting] {
     func all(_ fates: KubeadmSetting.Fate...) -> [KubeadmSetting] {
-      fates.map { KubeadmSetting(origin: "ClusterConfiguration's \(leaf.path)", fate: $0) }
+      fates.map { KubeadmSetting(origin: "ClusterConfiguration's \(leaf.path)", fate: $0, mayRestrict: false) }
     }
     guard !Self.defaults.contains("\(leaf.path)=\(leaf.text)") else { return [] }
     switch leaf.path {
@@ -163,17 +164,35 @@ public struct KubeadmConfiguration {
     return found + extraArgs(of: program).filter { flag in !found.contains { $0.name == flag.name } }
   }
 
+  /// Has one flag for each admission plugin, so that one which Martlet lacks takes no other with it. Adds the defaults
+  /// of kube-apiserver's audit log, because Martlet's own would write it later and delete it sooner.
+  private func flagsInEffect(of program: Program) -> [(name: String, value: String)] {
+    var found: [(name: String, value: String)] = []
+    for flag in flags(of: program) {
+      let values: [String] = flag.name == Self.pluginFlag ? flag.value.commaSeparated : [flag.value]
+      for value in values where !found.contains(where: { $0 == (flag.name, value) }) {
+        found.append((flag.name, value))
+      }
+    }
+    guard found.contains(where: { $0.name == "audit-log-path" }) else { return found }
+    let implied: [(name: String, value: String)] = [
+      ("audit-log-mode", "blocking"), ("audit-log-maxbackup", "\(version.keptAuditLogs)"),
+    ]
+    return found + implied.filter { flag in !found.contains { $0.name == flag.name } }
+  }
+
   private func settings(of program: Program, except kept: [String]) -> [KubeadmSetting] {
     let stated: [String] = extraArgs(of: program).map(\.name)
-    return flags(of: program).compactMap { name, value in
+    return flagsInEffect(of: program).compactMap { name, value in
       // kubeadm binds the other programs to loopback, and the API server to all addresses.
       let isAPIAddress: Bool = program.part == "apiserver" && name == "bind-address"
       let isDefault: Bool =
         isAPIAddress ? ["0.0.0.0", "::"].contains(value) : Self.defaults.contains("\(name)=\(value)")
       guard !kept.contains(name), !isDefault else { return nil }
-      let origin: String = "\(program.name)'s --\(name)"
+      let origin: String = "\(program.name)'s " + (name == Self.pluginFlag ? "admission plugin \(value)" : "--\(name)")
       if Self.wiring.contains(where: name.hasPrefix) {
-        return stated.contains(name) ? KubeadmSetting(origin: origin, fate: .lost(reason: "'martlet up' sets it")) : nil
+        guard stated.contains(name) else { return nil }
+        return KubeadmSetting(origin: origin, fate: .lost(reason: "'martlet up' sets it"), mayRestrict: false)
       }
       let fate: KubeadmSetting.Fate =
         switch (program.part, name) {
@@ -183,7 +202,7 @@ public struct KubeadmConfiguration {
         case ("store", "listen-metrics-urls"): .lost(reason: "--etcd-expose-metrics opens port 2381")
         default: .partFlag(part: program.part, name: name, value: machinePath(value, of: program))
         }
-      return KubeadmSetting(origin: origin, fate: fate)
+      return KubeadmSetting(origin: origin, fate: fate, mayRestrict: name != "listen-metrics-urls")
     }
   }
 

@@ -23,6 +23,11 @@ public struct KubeadmVersion {
     return Int(parts[1].prefix(while: \.isNumber))
   }
 
+  public var isKnown: Bool { minor != nil }
+
+  /// kube-apiserver's default for `--audit-log-maxbackup`, which was unlimited before 1.36.
+  var keptAuditLogs: Int { minor ?? 0 >= 36 ? 100 : 0 }
+
   /// The version that the restored cluster serves.
   ///
   /// - Throws: for a version after the newest, because an older API would drop fields from the objects.
@@ -40,8 +45,7 @@ public struct KubeadmVersion {
   public func summary() throws -> String {
     let version: KubernetesVersion = try served()
     guard let minor else {
-      return "Warning: nothing in the cluster names its version of Kubernetes, so it is served as \(version) until "
-        + "'martlet version raise'."
+      return "Nothing in the cluster names its version of Kubernetes, so its first start reads it from the roles."
     }
     guard minor != version.minor else { return "It keeps its version of Kubernetes, \(version)." }
     return "Warning: the cluster has Kubernetes 1.\(minor), and is served as \(version), the oldest that Martlet has."

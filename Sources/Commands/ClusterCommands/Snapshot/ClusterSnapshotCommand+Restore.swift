@@ -118,6 +118,12 @@ extension ClusterSnapshotCommand {
         "With --pki: the EncryptionConfiguration file with which kube-apiserver encrypted objects.", valueName: "file"))
     var encryptionProviderConfig: String?
 
+    @Option(
+      help: .init(
+        "With --pki: move in without these settings, which Martlet can't enforce. Separate the names by commas.",
+        valueName: "names"))
+    var acceptLoss: [String] = []
+
     @Option(help: "Client ports of the store's members; must match --store-ports of 'martlet up'.")
     var storePorts: String = "2379,22379,32379"
 
@@ -160,7 +166,7 @@ extension ClusterSnapshotCommand {
 
     /// Gives a snapshot of the store alone the keys of `--pki`, and the ranges that its objects show.
     ///
-    /// - Returns: also the flags of `martlet up` that keep kubeadm's settings.
+    /// - Returns: also the flags that the printed `martlet up` needs.
     private func completed(_ read: ClusterBackup, for restore: inout ClusterRestore, in scratch: Scratch) throws -> (
       ClusterBackup, [String]
     ) {
@@ -168,13 +174,17 @@ extension ClusterSnapshotCommand {
       guard pki != nil ? read.keys == nil : encryptionProviderConfig == nil else {
         throw UsageFailure("--pki goes with a snapshot of etcd, and --encryption-provider-config with --pki")
       }
+      guard pki != nil || acceptLoss.isEmpty else { throw UsageFailure("--accept-loss goes with --pki") }
       if let pki { backup.keys = try ClusterKeys(kubeadmFolder: pki, encryption: encryptionProviderConfig) }
       try backup.checkKeys(beside: directory)
-      guard read.keys == nil, pki != nil || (try? MachineState(directory: directory))?.network == nil else {
+      guard
+        read.hasLostNetwork
+          || read.keys == nil && (pki != nil || (try? MachineState(directory: directory))?.network == nil)
+      else {
         return (backup, [])
       }
       let past: ClusterPast = try ClusterPast(
-        dataDirectory: pki == nil ? directory : nil, keyFile: nil, scratch: scratch)
+        dataDirectory: backup.keys == nil ? directory : nil, keyFile: nil, scratch: scratch)
       var notes: [String] = []
       let (found, kubeadm, warnings): (StoredNetwork?, KubeadmConfiguration?, [String]) = try past.read(backup) {
         state in
@@ -184,7 +194,7 @@ extension ClusterSnapshotCommand {
         }
         let kubeadm: KubeadmConfiguration = try KubeadmConfiguration(state)
         let adoption: KubeadmAdoption = try KubeadmAdoption(state)
-        restore.puts += try adoption.puts(into: state, version: kubeadm.version.served())
+        restore.puts += try adoption.puts(into: state, version: kubeadm.version)
         notes = [try kubeadm.version.summary()] + adoption.notes
         return (try StoredNetwork(state), kubeadm, try ForeignParts.warnings(about: state))
       }
@@ -204,8 +214,14 @@ extension ClusterSnapshotCommand {
       }
       let advice: KubeadmAdvice = KubeadmAdvice(
         kubeadm?.settings(network: network, hasEncryptionFile: encryptionProviderConfig != nil) ?? [])
+      if kubeadm != nil { restore.files[KubeadmFlags.fileName] = advice.kept.text }
+      if !advice.kept.flags.isEmpty {
+        lines.append("Every start keeps these settings, from \(directory)/\(KubeadmFlags.fileName):")
+        lines += advice.kept.flags.map { "  \($0.title)=\($0.value)" }
+      }
       for line in lines + (warnings + advice.warnings).map({ "Warning: \($0)." }) { printNow(LogLines.escaped(line)) }
-      return (backup, advice.flags)
+      try advice.checkLosses(accepted: acceptLoss)
+      return (backup, advice.words)
     }
 
     private func ports() throws -> [Int] {

@@ -1,32 +1,60 @@
+import ClusterPlan
 import PastObjects
 import Primitives
 import StoreMember
 import Supervisor
 
-/// Says for each setting of a kubeadm cluster which flag of `martlet up` keeps it, or why none does.
+/// Decides for each setting of a kubeadm cluster which flag keeps it, or why none does.
 struct KubeadmAdvice {
   private(set) var warnings: [String] = []
-  /// The words to add to `martlet up`.
-  private(set) var flags: [String] = []
+  /// The flags that every start gets by itself.
+  private(set) var kept: KubeadmFlags = KubeadmFlags()
+  /// The words to add to `martlet up`. They restrict nothing.
+  private(set) var words: [String] = []
+  /// The names of the settings that Martlet can't enforce, and that may have restricted something.
+  private(set) var losses: [String] = []
 
   init(_ settings: [KubeadmSetting] = []) {
-    let given: [PartFlag] = settings.compactMap(Self.flag)
-    let refusals: [PartCheck.Refusal] = ClusterShape.parts.flatMap { PartCheck(part: $0).refusals(of: given) }
+    let refusals: [(flag: PartFlag, message: String)] = Self.refusals(of: settings.compactMap(Self.flag))
     for setting in settings {
       switch setting.fate {
-      case .lost(let reason): lose(setting, reason)
-      case .upFlag(let name, let value): keep(setting, by: ["--" + name, value])
+      case .lost(let reason): lose(setting, reason, mayRestrict: setting.mayRestrict)
+      case .upFlag(let name, let value):
+        let text: String = "--\(name) \(value.shellWord)"
+        warnings.append("to keep \(setting.origin), start with \(text)")
+        words.merge([text], most: .max)
       case .partFlag(let part, let name, let value):
         let flag: PartFlag = PartFlag(part: part, name: name, value: value)
-        if let refusal = refusals.first(where: { $0.flag == flag }) {
-          lose(setting, refusal.message.hasPrefix("Unknown option") ? "Martlet has no such flag" : refusal.message)
+        if let message: String = refusals.first(where: { $0.flag == flag })?.message {
+          let reason: String = message.hasPrefix("Unknown option") ? "Martlet has no such flag" : message
+          lose(setting, reason, mayRestrict: setting.mayRestrict)
         } else if case .withoutEffect(let reason) = flag.meaning {
-          lose(setting, reason)
-        } else if !flag.arguments.isEmpty {
-          keep(setting, by: ["--extra-config", "\(flag.title)=\(value)"])
+          lose(setting, reason, mayRestrict: false)
+        } else if value.contains(where: \.isNewline) {
+          lose(setting, "its value has several lines", mayRestrict: setting.mayRestrict)
+        } else if !flag.arguments.isEmpty, !kept.flags.contains(flag) {
+          kept.flags.append(flag)
         }
       }
     }
+  }
+
+  /// - Parameter accepted: the values of `--accept-loss`.
+  func checkLosses(accepted: [String]) throws {
+    let open: [String] = losses.filter { !accepted.flatMap(\.commaSeparated).contains($0) }
+    guard !open.isEmpty else { return }
+    throw StartFailure(
+      "Martlet can't enforce these settings, so the cluster may allow more than before: \(open.joined(separator: ", ")). "
+        + "Nothing was changed. To move without them, add --accept-loss \(open.joined(separator: ",").shellWord)")
+  }
+
+  /// A check skips the flags that belong with a refused one, so it is repeated until the rest passes.
+  private static func refusals(of given: [PartFlag]) -> [(flag: PartFlag, message: String)] {
+    let found: [(flag: PartFlag, message: String)] = ClusterShape.parts
+      .flatMap { PartCheck(part: $0).refusals(of: given) }
+      .compactMap { refusal in refusal.flag.map { ($0, refusal.message) } }
+    guard !found.isEmpty else { return [] }
+    return found + refusals(of: given.filter { flag in !found.contains { $0.flag == flag } })
   }
 
   private static func flag(_ setting: KubeadmSetting) -> PartFlag? {
@@ -34,15 +62,8 @@ struct KubeadmAdvice {
     return PartFlag(part: part, name: name, value: value)
   }
 
-  private mutating func lose(_ setting: KubeadmSetting, _ reason: String) {
+  private mutating func lose(_ setting: KubeadmSetting, _ reason: String, mayRestrict: Bool) {
     warnings.append("\(setting.origin) doesn't carry over: \(reason)")
-  }
-
-  private mutating func keep(_ setting: KubeadmSetting, by words: [String]) {
-    // The shell needs no quotes for an equals sign.
-    let text: String = words.map { $0.replacing("=", with: "").shellWord.hasPrefix("'") ? $0.shellWord : $0 }
-      .joined(separator: " ")
-    warnings.append("to keep \(setting.origin), start with \(text)")
-    if !flags.contains(text) { flags.append(text) }
+    if mayRestrict { losses.merge([setting.name], most: .max) }
   }
 }
