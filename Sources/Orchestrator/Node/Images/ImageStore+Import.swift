@@ -132,6 +132,13 @@ extension ImageStore {
         throw ImageError(.corrupt, "\(source)/index.json: a descriptor without a sha256 digest")
       }
       var image = try image(manifestDigest: digest, name: reference.description, read: read)
+      // A `docker save` archive has other digests than its registry, so only a digest that the store has is known to
+      // mean another image.
+      if let named: Digest = reference.digest, let known: Image = try? find(reference.description),
+        known.id != image.id, [known.manifest, known.index].contains(named)
+      {
+        throw ImageError(.refused, "\(named) is the digest of another image; 'martlet image list' shows it")
+      }
       let manifest = try read(digest)
       try locked {
         for blob in [descriptor, manifest["config"]] { try copyBlob(blob, from: source, workspace) }

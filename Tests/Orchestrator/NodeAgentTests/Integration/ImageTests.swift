@@ -338,6 +338,7 @@ struct ImageStoreTests {
       #expect(try store.find("app:1")?.id == releases[1].id)
       #expect(try store.find("app@\(releases[0].manifest)")?.id == releases[0].id)
       #expect(try store.find("app@\(releases[0].manifest)")?.isPulled == true, "so that it is collected")
+      #expect(throws: ImageError.self) { try store.importLayout("\(layout)-two", name: "app@\(releases[0].manifest)") }
       #expect(try store.descriptors().count == 2)
       try store.remove([releases[0].manifest])
       #expect(!Disk.exists(store.layerPath(releases[0].layers[0])))
