@@ -28,6 +28,7 @@ struct ForeignVersion {
   ]
 
   private static let roles: String = "/registry/clusterroles/"
+  private static let systemNamespace: String = "/registry/namespaces/kube-system"
   /// Martlet's API server creates this role at its first start.
   private static let ownRole: String = "martlet:aggregate-metrics-to-view"
 
@@ -38,27 +39,39 @@ struct ForeignVersion {
   let emulated: KubernetesVersion?
 
   /// The version that the roles show; nil if they show none after the oldest.
+  ///
+  /// - Throws: at Martlet's first start on a store without readable roles, unless the flag states the version.
   func read() async throws -> KubernetesVersion? {
     let raised: Revision = try await store.get(VersionSetting().key).record?.modRevision ?? .zero
     let served: Revision = max(raised, try await store.get(Self.roles + Self.ownRole).record?.createRevision ?? .zero)
+    var hasRoles: Bool = false
     for mark in Self.marks {
       guard let record: StoreRecord = try await store.get(Self.roles + mark.role).record, record.modRevision > served
       else { continue }
+      hasRoles = true
       do {
-        if try rules(of: record).contains(where: {
-          $0.groups.contains(mark.group) && $0.resources.contains(mark.resource)
-        }) {
+        let found: [AccessRule] = try rules(of: record)
+        if found.contains(where: { $0.groups.contains(mark.group) && $0.resources.contains(mark.resource) }) {
           return mark.feature.since
         }
       } catch {
         // A damaged role must not keep down a cluster whose version is known.
-        guard served == .zero, emulated == nil else { continue }
-        throw StartFailure(
-          "the cluster's version of Kubernetes is unknown, because the ClusterRole \(mark.role) can't be read; give "
-            + "kube-apiserver's --encryption-provider-config, or its version with --emulated-version", cause: error)
+        guard served == .zero else { continue }
+        return try stated(because: "the ClusterRole \(mark.role) can't be read (\(error))")
       }
     }
-    return nil
+    // kube-apiserver creates no roles unless it authorizes by RBAC.
+    guard served == .zero, !hasRoles, let namespace: StoreRecord = try await store.get(Self.systemNamespace).record,
+      !isOwn(namespace)
+    else { return nil }
+    return try stated(because: "it has no default roles")
+  }
+
+  private func stated(because reason: String) throws -> KubernetesVersion {
+    if let emulated { return emulated }
+    throw StartFailure(
+      "the cluster's version of Kubernetes is unknown, because \(reason). Give kube-apiserver's version with "
+        + "--emulated-version, and its --encryption-provider-config if it had one")
   }
 
   /// The version to serve where the roles show a later one than the store has recorded.
@@ -73,13 +86,18 @@ struct ForeignVersion {
         + "from the objects")
   }
 
+  private func isOwn(_ record: StoreRecord) -> Bool {
+    guard case .value(let value, _) = encryption.read(record.value, at: record.key) else { return false }
+    return !ForeignRecord.isOne(value)
+  }
+
   /// Empty for a role that Martlet wrote.
-  private func rules(of role: StoreRecord) throws -> [AccessRule] {
-    switch encryption.read(role.value, at: role.key) {
+  private func rules(of record: StoreRecord) throws -> [AccessRule] {
+    switch encryption.read(record.value, at: record.key) {
     case .undecryptable(let why): throw ForeignRecord.Unreadable(description: why)
     case .value(let value, _):
       guard ForeignRecord.isOne(value) else { return [] }
-      return try Value(json: ForeignRecord.json(of: value, at: role.key))["rules"].elements.map(AccessRule.init)
+      return try Value(json: ForeignRecord.json(of: value, at: record.key))["rules"].elements.map(AccessRule.init)
     }
   }
 }
