@@ -129,14 +129,14 @@ public struct MachineRemoval {
     let member: MemberList.Member? =
       state.storeURL == nil ? nil : try await member(of: name, addresses: addresses, in: store.list(), by: api)
     guard member != nil || node != nil else {
-      // After `kubectl delete node`, nothing shows that a worker had this name.
+      let absence: String = "the cluster has no machine named \(name)"
+      // After `kubectl delete node`, nothing tells a worker's name from a typo.
+      guard confirm == nil else {
+        throw StartFailure(absence + ". To revoke the certificate of a worker whose Node is gone already, add --yes")
+      }
       _ = try? await api.delete(.nodes, name: name, uid: "none")
       let isRevoked: Bool = await Self.isRevoked(name, by: api) == true
-      throw StartFailure(
-        "the cluster has no machine named \(name); 'kubectl get nodes' lists the names"
-          + (isRevoked
-            ? ". In case you mean a worker that is gone already, certificates that were issued to this name no longer "
-              + "work. No other machine is affected, and the name stays free" : ""))
+      throw StartFailure(absence + (isRevoked ? ". Certificates that were issued to this name are revoked" : ""))
     }
     let activity: MachineActivity = MachineActivity(name: name, node: node.map(NodeView.init), member: member, api: api)
     if let confirm, let warning = await activity.warning() { try confirm(warning) }
@@ -153,7 +153,7 @@ public struct MachineRemoval {
     guard await Self.isRevoked(name, by: api) != false else {
       return say(
         "warning: the certificate of \(name) stays valid, because the API server runs an earlier release. Repeat this "
-          + "command after the upgrade")
+          + "command with --yes after the upgrade")
     }
     say("revoked the certificate of \(name)")
   }

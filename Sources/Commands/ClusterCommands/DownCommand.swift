@@ -59,7 +59,9 @@ struct DownCommand: AsyncParsableCommand {
     for folder in elsewhere { say("the volumes in \(folder) are kept; remove that folder to erase them") }
     if hasPeers {
       say(
-        "this machine may still be a store member: unless it was removed, run 'martlet remove NAME' on another machine")
+        "this machine may still be a store member: unless it was removed, run 'martlet remove NAME' on another machine. "
+          + "If the other members are no majority of the store, only 'martlet snapshot restore' brings their cluster back"
+      )
     }
   }
 

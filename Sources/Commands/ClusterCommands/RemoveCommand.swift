@@ -19,7 +19,9 @@ struct RemoveCommand: AsyncParsableCommand {
 
   @OptionGroup var cluster: KubeconfigFlags
 
-  @Flag(name: [.short, .long], help: "Don't ask before removing a machine that still answers.")
+  @Flag(
+    name: [.short, .long],
+    help: "Don't ask before removing a machine that still answers, or revoking a name that has no Node.")
   var yes: Bool = false
 
   func run() async throws {

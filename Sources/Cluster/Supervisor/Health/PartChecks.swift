@@ -18,7 +18,11 @@ extension APIServers {
         do {
           try ClusterPKI.checkNoKeyIsLost(in: directory, used: ClusterKeys.required, signsTokens: signsTokens)
           return nil
-        } catch { return "are incomplete: \(error)" }
+        } catch {
+          // A record cuts a long text in the middle, which would leave only the advice to make a new key.
+          let firstSentence: Substring = "\(error)".split(separator: ". ").first ?? ""
+          return "are incomplete: \(firstSentence). See 'martlet doctor certificates' there"
+        }
       }
       // The check of the data directory reports a disk that hangs.
       return [Attempt("the cluster's keys", problem: problem ?? nil)]

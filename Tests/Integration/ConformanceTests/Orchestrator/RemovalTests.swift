@@ -47,5 +47,10 @@ struct RemovalTests {
       #expect(outcome.status == 0 && outcome.output.contains("revoked the certificate"), "\(outcome)")
     }
     #expect(try cluster.kubectl("get", "nodes", "-o", "name") == "node/cordoned\nnode/test-node\n")
+
+    #expect(try remove("typo").errors.contains("add --yes"))
+    #expect(try remove("gone", "--yes").errors.contains("are revoked"))
+    let revoked = try cluster.kubectl("get", "-n", "kube-system", "configmap/martlet-removed-workers", "-o", "yaml")
+    #expect(revoked.contains("gone") && !revoked.contains("typo"))
   }
 }
