@@ -45,6 +45,8 @@ actor MachineReporter {
   private var links: [Kubeconfig.Server: ServerLink] = [:]
   /// The outcome of the last record at each API server of the plan.
   private var deliveries: [Attempt] = []
+  /// Why one of the machine's own API servers loses audit events.
+  private var auditProblem: String?
   /// The backups' problems of the last two rounds. A backup is overdue for a moment when the clock is set forward.
   private var backupProblems: (former: [MachineRecord.BackupProblem], latest: [MachineRecord.BackupProblem]) = ([], [])
   /// The pause before the next round, and whether there is news that shouldn't wait for one.
@@ -104,6 +106,7 @@ actor MachineReporter {
     let rest: MachinePlan? = plan.map { ledger.remainder(of: $0) }
     let running: [Task<[Attempt], Never>] = checks.map { check in Task { await check.run(rest) } }
     var attempts: [Attempt] = [await tryDisk()] + deliveries
+    if let auditProblem { attempts.append(Attempt("the API server", problem: "loses audit events: \(auditProblem)")) }
     for task in running { attempts += await task.value }
     let now: Duration = ManagedProcess.uptime
     for process in facts.latest.processes {
@@ -172,6 +175,7 @@ actor MachineReporter {
     plan = plans.min { $0.server < $1.server }?.plan ?? plan
     // The machine's own server gets no record from those that can't reach it.
     plan?.unreachedPorts = Set(plans.flatMap(\.plan.unreachedPorts))
+    auditProblem = plans.compactMap(\.plan.auditProblem).first
     deliveries = others.map { other in
       let server: Kubeconfig.Server = Kubeconfig.Server(host: other.host, port: other.port)
       return Attempt(

@@ -62,6 +62,8 @@ public struct MachinePlan: Sendable, Equatable {
   public var balancerPorts: [Int] = []
   /// The ports of a control-plane machine that other machines try, and none reaches. Its own checks can't see that.
   public var unreachedPorts: Set<Int> = []
+  /// Why the API server loses audit events. Sent only to its own machine, whose record reaches all servers.
+  public var auditProblem: String?
 
   public init() {}
 
@@ -71,6 +73,7 @@ public struct MachinePlan: Sendable, Equatable {
     }
     balancerPorts = value["balancerPorts"].elements.compactMap(\.int)
     unreachedPorts = Set(value["unreachedPorts"].elements.compactMap(\.int))
+    auditProblem = value["auditProblem"].string
     nodes = value["nodes"].elements.map { item in
       var node: Node = Node(name: item["name"].string ?? "")
       (node.nameServer, node.ingressPorts) = (
@@ -111,7 +114,7 @@ public struct MachinePlan: Sendable, Equatable {
     }
     return [
       "servers": .array(places), "nodes": .array(items), "balancerPorts": .array(balancerPorts.map { Value($0) }),
-      "unreachedPorts": .array(unreachedPorts.sorted().map { Value($0) }),
+      "unreachedPorts": .array(unreachedPorts.sorted().map { Value($0) }), "auditProblem": Value(auditProblem),
     ]
   }
 }

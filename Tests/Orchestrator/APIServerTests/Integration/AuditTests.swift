@@ -78,8 +78,10 @@ struct AuditTests {
       return lines.append(line)
     }
     for _ in 0..<25 { log.record(event) }
+    #expect(log.problem != nil)
     for _ in 0..<10 { gate.signal() }
     try await waitFor("the lines") { lines.events.count == 10 }
+    #expect(log.problem == nil)
     var page = PrometheusText()
     log.addMetrics(to: &page)
     #expect(page.text.contains("apiserver_audit_error_total{plugin=\"log\"} 15\n"))

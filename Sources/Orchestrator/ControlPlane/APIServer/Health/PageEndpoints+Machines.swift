@@ -34,6 +34,7 @@ extension PageEndpoints {
     if plan.servers.contains(where: { $0.machine == record.name }) {
       plan.unreachedPorts = evidence.board.unreachedPorts(of: record.name, at: evidence.uptime)
     }
+    if record.name == evidence.ownMachine { plan.auditProblem = auditLog.problem }
     var answer: Value = plan.value
     (answer["accepted"], answer["ticket"]) = (Value(isTimely), Value(evidence.tickets.ticket(at: evidence.uptime)))
     return answer

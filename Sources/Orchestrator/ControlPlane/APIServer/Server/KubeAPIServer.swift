@@ -282,7 +282,7 @@ public final class KubeAPIServer: Sendable {
         others: { [aggregation] in aggregation.registered }),
       aggregation: aggregation,
       pages: PageEndpoints(
-        evidence: evidence,
+        evidence: evidence, auditLog: auditLog,
         sessions: sessions, reader: registry.reader, authorizer: roles, store: survey, nodes: nodes,
         backups: configuration.backups, upgrade: configuration.upgrade, archive: configuration.archive),
       clusterVersion: VersionEndpoint(

@@ -57,10 +57,11 @@ struct PageEndpoints: Sendable {
   let backups: @Sendable () -> Value
   let upgrade: @Sendable () -> Value
   let archive: MachineArchive?
+  let auditLog: AuditLog
   private let explainer = PlacementExplainer()
 
   init(
-    evidence: ClusterEvidence,
+    evidence: ClusterEvidence, auditLog: AuditLog,
     sessions: WebSessions, reader: ObjectReader, authorizer: any Authorizer, store: StoreSurvey, nodes: NodeConnector,
     backups: @escaping @Sendable () -> Value, upgrade: @escaping @Sendable () -> Value, archive: MachineArchive?
   ) {
@@ -70,6 +71,7 @@ struct PageEndpoints: Sendable {
     self.store = store
     self.reader = reader
     self.archive = archive
+    self.auditLog = auditLog
     census = ClusterCensus(cache: reader.cache)
   }
 

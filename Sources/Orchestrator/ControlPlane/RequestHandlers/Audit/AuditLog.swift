@@ -30,6 +30,7 @@ package final class AuditLog: Sendable {
     var lost = 0
     var lostByWebhook: Int = 0
     var lastComplaint: MonotonicTime?
+    var problem: String?
   }
 
   /// Nil while nothing is recorded.
@@ -55,6 +56,9 @@ package final class AuditLog: Sendable {
     self.logger = logger
     self.write = write
   }
+
+  /// Why the log has lost an event; nil once it has taken a later one.
+  package var problem: String? { state.withLock { $0.problem } }
 
   package func use(_ policy: AuditPolicy?, webhook settings: AuditWebhook.Settings?) {
     webhook.use(settings)
@@ -120,7 +124,10 @@ package final class AuditLog: Sendable {
       webhook.append(text) { self.noteWebhookFailure($0, lost: $1) }
       let isWritten: Bool = write(text + "\n")
       if !isWritten { noteLoss("the audit log can't be written; is its disk full?") }
-      state.withLock { $0.bytes -= event.bytes }
+      state.withLock { state in
+        state.bytes -= event.bytes
+        if isWritten { state.problem = nil }
+      }
       receipt?.yield(isWritten)
     }
   }
@@ -133,6 +140,7 @@ package final class AuditLog: Sendable {
   private func noteLoss(_ why: String, byWebhook: Int = 0) {
     let lost = state.withLock { state -> Int? in
       if byWebhook == 0 { state.lost += 1 } else { state.lostByWebhook += byWebhook }
+      if byWebhook == 0 { state.problem = why }
       if let last = state.lastComplaint, MonotonicTime.now - last < Limits.complaintInterval { return nil }
       state.lastComplaint = .now
       return state.lost + state.lostByWebhook
