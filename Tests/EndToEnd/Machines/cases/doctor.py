@@ -107,7 +107,8 @@ class DoctorBeforeStart(DoctorCase):
         (self.host.machine.disk / "bare-crun").write_text("#!/bin/sh\necho crun version 1.8 +CAP +EBPF\n")
         bare_crun = after_mounts("chmod +x bare-crun; mount --bind bare-crun $(which crun)")
         self.expect(self.host, "kernel", "SeccompUnsupported", saying="libseccomp", prefix=bare_crun)
-        for right, features in ("sys_admin", ["namespaces"]), ("net_admin", ["bridge", "veth", "nftables", "vxlan"]):
+        forging = "nf_tables_bridge, so pods on one node can forge each other's addresses"
+        for right, features in ("sys_admin", ["namespaces"]), ("net_admin", ["bridge", "veth", "nftables", "vxlan", forging]):
             findings = self.doctor(self.host, "kernel", prefix=["setpriv", f"--bounding-set=-{right}"])
             self.assertEqual([each["cause"].split(":")[0] for each in findings], [f"cannot use {x}" for x in features])
         empty = "mount -t tmpfs none /sys/fs/cgroup"
