@@ -11,8 +11,10 @@ final class CountedValues: ValueStore {
   var addedCount: Int { added.load(ordering: .relaxed) }
 
   /// Values go here once the store takes `inlineBytes`.
-  func memory(inlineBytes: Int) -> StoreMemory {
-    StoreMemory(values: self, inlineBytes: inlineBytes, leastValueBytes: 1, responseBytes: 1 << 30)
+  func memory(inlineBytes: Int, spills: Bool = false) -> StoreMemory {
+    StoreMemory(
+      values: self, inlineBytes: inlineBytes, leastValueBytes: 1, responseBytes: 1 << 30,
+      spill: spills ? SpillSettings(thresholdBytes: 0) { HeapChunk(size: max($0, 1 << 16)) } : nil)
   }
 
   func add(_ value: UnsafeRawBufferPointer) -> ValueHandle {
@@ -32,4 +34,12 @@ final class CountedValues: ValueStore {
     let number = Int(bitPattern: handle.block)
     precondition(values.withLock { $0.removeValue(forKey: number) }?.count == size)
   }
+}
+
+private final class HeapChunk: SpillChunk {
+  let bytes: UnsafeMutableRawBufferPointer
+
+  init(size: Int) { bytes = .allocate(byteCount: size, alignment: 16) }
+  deinit { bytes.deallocate() }
+  func flush() {}
 }

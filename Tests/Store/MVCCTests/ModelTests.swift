@@ -31,7 +31,7 @@ import Testing
       let values = CountedValues()
       do {
         var run = ModelRun(seed: UInt64(seed))
-        run.store.limit(to: values.memory(inlineBytes: seed % 2 * 3_000))
+        run.store.limit(to: values.memory(inlineBytes: seed % 2 * 3_000, spills: seed % 3 == 0))
         try run.run(steps: 120)
         evictedBytes += run.evictedBytes
       }

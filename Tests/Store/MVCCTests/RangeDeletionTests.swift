@@ -19,6 +19,8 @@ import Testing
   @Test(arguments: 0..<3) func `ranges over many leaves, between the tombstones of earlier ones`(seed: UInt64) {
     var random = RandomSource(seed: seed)
     let (bulk, single) = (Store(), Store())
+    // Spilled nodes must keep their checksums through both kinds of deletion.
+    if seed > 0 { [bulk, single][Int(seed) - 1].limit(to: CountedValues().memory(inlineBytes: .max, spills: true)) }
     for round in 0..<6 {
       // Each round puts every key or a part of them, so that live keys and tombstones interleave.
       let puts = stride(from: 0, to: Self.keys, by: round == 0 ? 1 : 1 + Int(random.below(5))).map {
@@ -36,5 +38,50 @@ import Testing
       #expect(snapshot(before) == content)
     }
     #expect(bulk.root.live.isEmpty && bulk.root.tombstones.count > Self.keys)
+    for store in [bulk, single] { Self.compact(store) }
+  }
+
+  /// Compacts one revision after the other, which merges and frees the nodes of both trees.
+  private static func compact(_ store: Store) {
+    for revision in 2...store.revision.rawValue {
+      #expect(throws: Never.self) { try store.compact(revision) }
+      store.releaseMemory(inSlicesOf: 500)
+      store.validate()
+    }
+  }
+
+  private static func spilledStore() -> Store {
+    let store = Store()
+    store.limit(to: CountedValues().memory(inlineBytes: .max, spills: true))
+    _ = apply((0..<keys).map { .put(PutOperation(key: key($0), value: [1])) }, to: store)
+    _ = apply([.delete(DeleteOperation(key: key(0), end: key(keys)))], to: store)
+    return store
+  }
+
+  @Test func `a changed byte of a spilled node is noticed`() throws {
+    let store = Self.spilledStore()
+    let top = try #require(store.root.tombstones.root)
+    for (node, size) in [(top, Node.innerSize), (top.child(at: 0).child(at: 0), Node.leafSize)] {
+      #expect(node.isSpilled && node.hasItsChecksum)
+      let bytes = UnsafeMutableRawBufferPointer(start: node.address, count: size)
+      let unnoticed = bytes.indices.filter { offset in
+        bytes[offset] ^= 0x14
+        defer { bytes[offset] ^= 0x14 }
+        return node.hasItsChecksum
+      }
+      #expect(unnoticed.isEmpty)
+    }
+    withExtendedLifetime(store) {}
+  }
+
+  @Test func `a damaged spilled node never reaches a snapshot`() async {
+    let result = await #expect(processExitsWith: .failure, observing: [\.standardErrorContent]) {
+      let store = RangeDeletionTests.spilledStore()
+      // A leaf that seems empty would silently drop its deletions.
+      store.root.tombstones.element(atRank: 500).leafRest?.leaf.count = 0
+      _ = snapshot(store.publish())
+    }
+    let errors = String(decoding: result?.standardErrorContent ?? [], as: UTF8.self)
+    #expect(errors.contains("index of deleted keys"))
   }
 }

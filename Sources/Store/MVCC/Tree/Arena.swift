@@ -71,6 +71,8 @@ final class Arena {
   var spillBytes: Int = .max
   /// Set while the trees take a spilled tombstone: their new nodes spill too.
   var spillsNodes: Bool = false
+  /// The spilled nodes that the current change of a tree may write to. Their checksums are stale until it ends.
+  private var changing: [Node] = []
   /// Whether a record has kept its value since a round of eviction began.
   var hasNewInlineValues = false
   /// Bytes of all records ever made.
@@ -128,8 +130,9 @@ final class Arena {
 
   func makeNode(height: Int) -> Node {
     let address: UnsafeMutableRawPointer
-    if spillsNodes, let spilled = spill?.allocate(height == 0 ? Node.leafSize : Node.innerSize) {
-      address = spilled
+    if spillsNodes, let spilled = spill?.allocate(SpillArea.blockSize(ofNodeAt: height)) {
+      address = spilled + Node.checksumSize
+      changing.append(Node(address: address))
     } else if height == 0 {
       address = freeLeaves.popLast() ?? state_allocate(Node.leafSize)
       allocatedBytes &+= Node.leafSize
@@ -141,7 +144,11 @@ final class Arena {
   }
 
   private func free(_ node: Node) {
-    if spill?.free(node.address, size: node.isLeaf ? Node.leafSize : Node.innerSize) == true { return }
+    if node.isSpilled {
+      changing.removeAll { $0 == node }
+      _ = spill?.free(node.address - Node.checksumSize, size: SpillArea.blockSize(ofNodeAt: node.height))
+      return
+    }
     if node.isLeaf {
       allocatedBytes &-= Node.leafSize
       if freeLeaves.count < Arena.freeNodesMaximum {
@@ -254,7 +261,21 @@ final class Arena {
   /// A node that may be changed in place: `node` itself if it is of this epoch, else a copy of it.
   @inline(__always)
   func writable(_ node: Node) -> Node {
-    node.epoch == epoch ? node : copy(node)
+    if node.isSpilled { beginChange(of: node) }
+    return node.epoch == epoch ? node : copy(node)
+  }
+
+  @inline(never)
+  private func beginChange(of node: Node) {
+    if !changing.contains(node), node.checked.epoch == epoch { changing.append(node) }
+  }
+
+  /// `Node.checked`, for the middle of a change.
+  func checked(_ node: Node) -> Node { changing.contains(node) ? node : node.checked }
+
+  /// Renews the checksums of the spilled nodes that were made or changed since the last call.
+  @inline(__always) func endChange() {
+    while let node = changing.popLast() { node.renewChecksum() }
   }
 
   @inline(never)
@@ -335,7 +356,7 @@ final class Arena {
       let heirReach = heir.map { generations[$0].reach } ?? -1
       while done < budget, let node = dropped[index].retired.nodes.popLast() {
         done += 1
-        if node.epoch <= heirEpoch, let heir {
+        if node.checked.epoch <= heirEpoch, let heir {
           generations[heir].retired.nodes.append(node)
         } else {
           free(node)

@@ -102,7 +102,7 @@ struct Node: Equatable {
   @inline(__always) func descend(at index: Int) -> Node {
     let child = children[index]
     martlet_prefetch(child.address, Node.leafSize)
-    return child
+    return child.checked
   }
   /// Inner nodes only: the elements at and below each child, so that counting needs no look at
   /// them.

@@ -10,7 +10,7 @@ import Primitives
 // The design. Beyond a threshold, tombstones and their tree nodes are allocated in *chunks*: memory-mapped scratch
 // files. The kernel writes their pages out and reclaims them as the member's memory limit demands. They are reached
 // through ordinary pointers, so readers are unaffected, and no replicated state depends on spilling. Each tombstone has a
-// checksum, which is checked whenever a tree hands it out or compares it.
+// checksum, which is checked whenever a tree hands it out or compares it. So has each node: see `Node+Checksum.swift`.
 //
 // Chunks are filled in order, and compaction frees tombstones in the same order. So a chunk only counts its bytes in
 // use, and is freed as a whole. Tree nodes are allocated and freed with every published view, so their blocks are
@@ -90,7 +90,12 @@ final class SpillArea {
     return true
   }
 
-  private static func isOfNode(_ size: Int) -> Bool { size == Node.leafSize || size == Node.innerSize }
+  /// The bytes of a node with its checksum.
+  static func blockSize(ofNodeAt height: Int) -> Int {
+    Node.checksumSize + (height == 0 ? Node.leafSize : Node.innerSize)
+  }
+
+  private static func isOfNode(_ size: Int) -> Bool { size == blockSize(ofNodeAt: 0) || size == blockSize(ofNodeAt: 1) }
 
   private func extend(by size: Int) -> UnsafeMutableRawPointer? {
     if let newest, newest.addresses.upperBound - newest.next >= size {

@@ -13,6 +13,7 @@ extension Tree {
     at cursor: inout TreeCursor, with element: UnsafeMutableRawPointer, _ arena: Arena
   ) {
     if order != .key || arena.isSealed(cursor[cursor.depth &- 1].node) { makeWritable(&cursor, arena) }
+    defer { arena.endChange() }
     let leaf = cursor[cursor.depth &- 1]
     leaf.node.replaceElement(at: leaf.index, with: element)
     if leaf.index == 0 && !order.hasWords {
@@ -41,6 +42,7 @@ extension Tree {
   mutating func insert(
     at cursor: inout TreeCursor, _ element: UnsafeMutableRawPointer, key: TreeKey, _ arena: Arena
   ) {
+    defer { arena.endChange() }
     guard root != nil else {
       let leaf = arena.makeNode(height: 0)
       leaf.heads[0] = order.hasWords ? key.word : leaf.headForEntry(key.bytes)
@@ -107,6 +109,7 @@ extension Tree {
       return 1
     }
     makeWritable(&cursor, arena)
+    defer { arena.endChange() }
     let step: TreeCursor.Step = cursor[cursor.depth &- 1]
     let leaf: Node = step.node
     if !order.hasWords {
@@ -132,6 +135,7 @@ extension Tree {
   /// compared.
   mutating func remove(at cursor: inout TreeCursor, count: Int = 1, _ arena: Arena) {
     makeWritable(&cursor, arena)
+    defer { arena.endChange() }
     var level = cursor.depth &- 1
     let leaf = cursor[level]
     leaf.node.closeGap(at: leaf.index, width: count)
@@ -161,7 +165,7 @@ extension Tree {
       if node.count == 0 {
         root = nil
       } else if node.height > 0 {
-        root = node.children[0]
+        root = arena.checked(node.children[0])
       } else {
         break
       }

@@ -92,7 +92,7 @@ struct Tree {
 
   var isEmpty: Bool { root == nil }
   /// The number of elements. O(1).
-  var count: Int { root?.total ?? 0 }
+  var count: Int { root?.checked.total ?? 0 }
 }
 
 // MARK: Searching
@@ -215,7 +215,7 @@ extension Tree {
   /// The element equal to a key. For unique orders. O(log n).
   @inline(__always)
   func find(_ key: TreeKey) -> UnsafeMutableRawPointer? {
-    guard var node = root else { return nil }
+    guard var node = root?.checked else { return nil }
     while node.height > 0 { node = node.descend(at: Tree.childIndex(node, key, order)) }
     let (index, isEqual) = Tree.lowerBound(node, key, order)
     return isEqual ? node.element(at: index) : nil
@@ -223,12 +223,12 @@ extension Tree {
 
   /// How many elements are below a key. O(log n).
   func rank(_ key: TreeKey) -> Int {
-    guard var node = root else { return 0 }
+    guard var node = root?.checked else { return 0 }
     var rank = 0
     while node.height > 0 {
       let child = Tree.childIndex(node, key, order)
       for index in 0..<child { rank &+= Int(node.totals[index]) }
-      node = node.children[child]
+      node = node.child(at: child)
     }
     return rank &+ Tree.lowerBound(node, key, order).0
   }
@@ -246,7 +246,7 @@ extension Tree {
   @inline(__always)
   func descend(to key: TreeKey) -> (TreeCursor, Bool) {
     var cursor = TreeCursor()
-    guard var node = root else { return (cursor, false) }
+    guard var node = root?.checked else { return (cursor, false) }
     while node.height > 0 {
       let index = Tree.childIndex(node, key, order)
       cursor.push(node, index)
@@ -259,7 +259,7 @@ extension Tree {
 
   /// The element with `rank` elements before it; past the end if there are fewer. O(log n).
   func element(atRank rank: Int) -> TreeCursor {
-    guard var node = root, rank < count else { return pastTheEnd() }
+    guard var node = root?.checked, rank < node.total else { return pastTheEnd() }
     var cursor = TreeCursor()
     var left = rank
     while node.height > 0 {
@@ -269,7 +269,7 @@ extension Tree {
         child &+= 1
       }
       cursor.push(node, child)
-      node = node.children[child]
+      node = node.child(at: child)
     }
     cursor.push(node, left)
     return cursor
@@ -278,10 +278,10 @@ extension Tree {
   /// The first element. O(log n).
   func first() -> TreeCursor {
     var cursor = TreeCursor()
-    guard var node = root else { return cursor }
+    guard var node = root?.checked else { return cursor }
     while node.height > 0 {
       cursor.push(node, 0)
-      node = node.children[0]
+      node = node.child(at: 0)
     }
     cursor.push(node, 0)
     return cursor
@@ -294,10 +294,10 @@ extension Tree {
   /// Behind the last element.
   func pastTheEnd() -> TreeCursor {
     var cursor = TreeCursor()
-    guard var node = root else { return cursor }
+    guard var node = root?.checked else { return cursor }
     while node.height > 0 {
       cursor.push(node, node.count &- 1)
-      node = node.children[node.count &- 1]
+      node = node.child(at: node.count &- 1)
     }
     cursor.push(node, node.count)
     return cursor
@@ -317,11 +317,11 @@ extension Tree {
   func forEachNode(_ body: (Node) -> Void) {
     func visit(_ node: Node) {
       if !node.isLeaf {
-        for index in 0..<node.count { visit(node.children[index]) }
+        for index in 0..<node.count { visit(node.child(at: index)) }
       }
       body(node)
     }
-    if let root { visit(root) }
+    if let root { visit(root.checked) }
   }
 }
 
@@ -419,11 +419,11 @@ struct TreeCursor {
     while level >= 0 {
       if steps[level].index &+ 1 < steps[level].node.count {
         steps[level].index &+= 1
-        var node = steps[level].node.children[steps[level].index]
+        var node = steps[level].node.child(at: steps[level].index)
         level &+= 1
         while level < depth &- 1 {
           steps[level] = Step(node: node, index: 0)
-          node = node.children[0]
+          node = node.child(at: 0)
           level &+= 1
         }
         steps[level] = Step(node: node, index: 0)
@@ -444,11 +444,11 @@ struct TreeCursor {
     while level >= 0 {
       if steps[level].index > 0 {
         steps[level].index &-= 1
-        var node = steps[level].node.children[steps[level].index]
+        var node = steps[level].node.child(at: steps[level].index)
         level &+= 1
         while level < depth &- 1 {
           steps[level] = Step(node: node, index: node.count &- 1)
-          node = node.children[node.count &- 1]
+          node = node.child(at: node.count &- 1)
           level &+= 1
         }
         steps[level] = Step(node: node, index: node.count &- 1)
