@@ -145,6 +145,8 @@ public struct MemberServer {
       identity: identity, settings: configuration.replica, recovered: consume recovered,
       now: ReplicaService.now, sequenceBase: sequenceBase,
       random: RandomSource(seed: random.next()))
+    let bump: StartBump = StartBump(configuration, log: log)
+    try bump.prepare(&core)
     core.campaignIfAlone()
     let log = log
     let replica = ReplicaService(
@@ -222,7 +224,6 @@ public struct MemberServer {
     let callsEnd: ContinuousClock.Instant? =
       historyGuard.isLoneCopy && !Supervision.isSupervised ? .now + FormerPeers.timeout : nil
     let archives: MemberArchives = MemberArchives(configuration, replica: replica, log: log)
-    let bump: StartBump = StartBump(configuration, log: log)
     let announcement = Task {
       do {
         try await Readiness.announce(replica, log: log) {

@@ -49,6 +49,29 @@ import Testing
     #expect(loads == 1 && cluster.cores[away].view.revision == Revision(1_000))
   }
 
+  @Test("A founder of unknown release that starts during a bump gets a snapshot, and never that entry")
+  func founderDuringBump() throws {
+    let cluster = try CoreCluster(members: 3)
+    cluster.tick(30)
+    let leader = try #require(cluster.leader)
+    let unknown = (leader + 1) % 3
+    let reader = cluster.cores[(leader + 2) % 3].identity.member
+    let before = cluster.cores[unknown].lastEntry.index
+    let bump = CommandBatch.bump(from: cluster.cores[leader].view.compactRevision.rawValue, to: 1_000)
+    cluster.act(leader) {
+      $0.bumpReaders = [reader]
+      $0.submit(ProposalBatch(commands: bump, tokens: [1], sink: RecordingSink()))
+    }
+    cluster.tick(20)
+    #expect(cluster.cores[leader].view.revision == Revision(1_000))
+    #expect(cluster.cores[unknown].lastEntry.index == before)
+    var loads = 0
+    cluster.onLoading = { _, _ in loads += 1 }
+    cluster.act(leader) { _ = $0.coverWithSnapshot(through: $0.lastApplied) }
+    cluster.tick(60)
+    #expect(loads == 1 && cluster.cores[unknown].view.revision == Revision(1_000))
+  }
+
   @Test("A follower drops its state before it loads a snapshot, and refuses reads meanwhile")
   func oneStateAtATime() throws {
     let (cluster, leader, away) = try clusterWithOneBehind()

@@ -96,6 +96,8 @@ public struct ReplicaCore {
   var compactionDeadline: Instant?
   /// When the log in memory is next dropped, through which entry.
   var tailExpiry: (at: Instant, index: LogIndex) = (.origin, .zero)
+  /// The members that are known to apply `CommandKind.bump`. Nil unless the entries in memory may have one.
+  public var bumpReaders: Set<NodeID>?
   var repair: RepairState
   /// How large the state was when that was last told.
   var publishedBytes = 0
@@ -366,7 +368,7 @@ public struct ReplicaCore {
       unwritten.append(ready)
     }
     if effects.sends.isEmpty { effects.sends.reserveCapacity(ready.messages.count) }
-    for message in ready.messages {
+    for message in ready.messages where !mustWithhold(message) {
       checkBeforeSending(message)
       effects.sends.append((message.to, .raft(message)))
     }

@@ -10,6 +10,7 @@ import Replica
 struct StartBump {
   /// How long clients wait for the snapshot after a bump. A full disk must not keep the member from serving.
   private static let snapshotTimeout: Duration = .seconds(20)
+  private static let surveyInterval: Duration = .milliseconds(200)
 
   private let files: HistoryFiles
   /// `--bump-revision`; nil for the default.
@@ -42,9 +43,22 @@ struct StartBump {
     }
   }
 
+  /// Keeps a restored founder from sending a bump to a member whose release it doesn't know yet.
+  func prepare(_ core: inout ReplicaCore) throws {
+    if case .founders? = try files.pendingBump() { core.bumpReaders = [] }
+  }
+
   /// Returns once the restored cluster has raised its revision, or is known to do without.
   func bumpWithFounders(_ replica: ReplicaService, security: PeerNetwork.Security?) async throws {
     guard case .founders(let restored, let used)? = try files.pendingBump() else { return }
+    // A leader that has restarted with the bump in its log commits nothing, and so isn't ready, until it may send that.
+    let survey: Task<Void, any Error> = Task {
+      while true {
+        _ = await askFounders(replica, security)
+        try await Task.sleep(for: Self.surveyInterval)
+      }
+    }
+    defer { survey.cancel() }
     // A member that is not ready may have yet to learn that another founder has done it.
     guard await Readiness.wait(every: .milliseconds(2), until: { replica.status.isReady }) else {
       throw CancellationError()
@@ -56,6 +70,7 @@ struct StartBump {
     if replica.view.compactRevision.rawValue > restored {
       report(replica.view.compactRevision)
       guard try await coverWithSnapshot(replica) else { return }
+      _ = await replica.withCore { $0.bumpReaders = nil }
     }
     // A full disk must not keep the member from serving. The next start then finds that nothing is left to do.
     try? files.endBump()
@@ -88,22 +103,32 @@ struct StartBump {
 
   /// Whether every member that runs can apply a bump. One that can't would go on with other revisions than its peers.
   private func allKnowBump(_ replica: ReplicaService, _ security: PeerNetwork.Security?) async -> Bool {
-    let urls: [String] = replica.status.members.flatMap(\.peerURLs)
-    let earlier: String? = await withTaskGroup(of: String?.self) { group in
-      for url in urls {
-        group.addTask { await PeerInquiry.logEnd(at: url, security: security)?.knowsBump == false ? url : nil }
-      }
-      var found: String?
-      for await url in group { found = found ?? url }
-      return found
-    }
-    guard let earlier else { return true }
+    guard let earlier: String = await askFounders(replica, security) else { return true }
     log.warning(
       """
       the member at {peer} runs an earlier release, so the revision stays as the restore left it. If this backup was \
       restored before, restart all clients that watch or cache keys
       """, metadata: ["peer": "\(earlier)"])
     return false
+  }
+
+  /// Lets the members that can apply a bump have its entry, and returns the URL of one that can't.
+  private func askFounders(_ replica: ReplicaService, _ security: PeerNetwork.Security?) async -> String? {
+    await withTaskGroup(of: String?.self) { group in
+      for url in replica.status.members.flatMap(\.peerURLs) {
+        group.addTask {
+          guard let report: LogReport = await PeerInquiry.logEnd(at: url, security: security) else { return nil }
+          _ = await replica.withCore { core in
+            let member: Set<NodeID> = [report.identity.member]
+            if report.knowsBump { core.bumpReaders?.formUnion(member) } else { core.bumpReaders?.subtract(member) }
+          }
+          return report.knowsBump ? nil : url
+        }
+      }
+      var found: String?
+      for await url in group { found = found ?? url }
+      return found
+    }
   }
 
   private func report(_ revision: Revision) {

@@ -3,7 +3,7 @@ import Primitives
 import Raft
 
 // Releases before 0.5 ignore the command `bump`, and would go on with other revisions than their peers. The release of a
-// founder that is off is unknown. So a member that lacks an applied bump gets a snapshot instead of that entry.
+// founder that is off is unknown. So the entry goes only to `bumpReaders`, and any other member gets a snapshot instead.
 
 extension ReplicaCore {
   /// The newest entry that this member has applied.
@@ -21,16 +21,24 @@ extension ReplicaCore {
   }
 
   /// Whether one of the entries has a bump that this member has applied.
-  func hasAppliedBump(among entries: [Entry]) -> Bool {
-    entries.contains { entry in
-      guard entry.kind == .normal, entry.index <= raft.applied else { return false }
-      return entry.payload.withUnsafeBytes { payload in
-        guard var reader = try? CommandBatchReader(payload) else { return false }
-        while let command = try? reader.next() {
-          if command.kind == .bump { return true }
-        }
-        return false
+  func hasAppliedBump(among entries: [Entry]) -> Bool { entries.contains { $0.index <= raft.applied && $0.hasBump } }
+
+  /// Whether a message would take a bump to a member that may ignore it. Raft treats such a message as lost.
+  @inline(__always) func mustWithhold(_ message: Message) -> Bool {
+    guard let bumpReaders, case .append(let append) = message.body else { return false }
+    return !bumpReaders.contains(message.to) && append.entries.contains(where: \.hasBump)
+  }
+}
+
+extension Entry {
+  fileprivate var hasBump: Bool {
+    guard kind == .normal else { return false }
+    return payload.withUnsafeBytes { payload in
+      guard var reader = try? CommandBatchReader(payload) else { return false }
+      while let command = try? reader.next() {
+        if command.kind == .bump { return true }
       }
+      return false
     }
   }
 }
