@@ -78,6 +78,8 @@ extension FaultInjector {
   // MARK: Operators
 
   func restartInTurn() throws {
+    // A member that the last fault has only just started can't catch SIGTERM yet.
+    try awaitService(of: Array(cluster.members.indices), seconds: 60)
     for member in shuffledMembers() {
       try cluster.stop(member)
       try cluster.start(member)
