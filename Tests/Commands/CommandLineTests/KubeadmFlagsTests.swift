@@ -8,15 +8,16 @@ import Testing
 @testable import ClusterCommands
 
 @Suite struct KubeadmFlagsTests {
-  private func setting(_ text: String, origin: String? = nil) throws -> KubeadmSetting {
+  private func setting(_ text: String, plugin: String? = nil) throws -> KubeadmSetting {
     let flag: PartFlag = try PartFlag(text)
     return KubeadmSetting(
-      origin: origin ?? "the --\(flag.name)", fate: .partFlag(part: flag.part, name: flag.name, value: flag.value))
+      origin: plugin.map { "the plugin \($0)" } ?? "the --\(flag.name)", name: plugin ?? flag.name,
+      fate: .partFlag(part: flag.part, name: flag.name, value: flag.value))
   }
 
   @Test func aRestrictionIsKeptOrStopsTheMove() throws {
     let plugins: [KubeadmSetting] = try ["AlwaysPullImages", "PodSecurity", "DenyServiceExternalIPs"].map {
-      try setting("apiserver.enable-admission-plugins=" + $0, origin: "the plugin " + $0)
+      try setting("apiserver.enable-admission-plugins=" + $0, plugin: $0)
     }
     let others: [KubeadmSetting] = try ["node.pod-max-pids=512", "node.kube-api-qps=9"].map { try setting($0) }
     let advice = KubeadmAdvice(plugins + others)

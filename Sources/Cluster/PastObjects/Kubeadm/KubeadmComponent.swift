@@ -33,7 +33,7 @@ struct KubeadmComponent {
     ConfigurationLeaf.all(in: document, maps: Self.maps).compactMap { leaf in
       guard !defaults.contains("\(leaf.path)=\(leaf.text)"), kept[leaf.path] != leaf.text else { return nil }
       return KubeadmSetting(
-        origin: "\(kind)'s \(leaf.path)",
+        origin: "\(kind)'s \(leaf.path)", name: leaf.path,
         fate: flags[leaf.path].map { .partFlag(part: part, name: $0, value: leaf.text) }
           ?? .lost(reason: "Martlet's \(part) has no such setting"),
         mayRestrict: !Self.tuning.contains(where: leaf.path.hasPrefix))

@@ -109,7 +109,9 @@ public struct KubeadmConfiguration {
 
   private func settings(of leaf: ConfigurationLeaf) -> [KubeadmSetting] {
     func all(_ fates: KubeadmSetting.Fate...) -> [KubeadmSetting] {
-      fates.map { KubeadmSetting(origin: "ClusterConfiguration's \(leaf.path)", fate: $0, mayRestrict: false) }
+      fates.map {
+        KubeadmSetting(origin: "ClusterConfiguration's \(leaf.path)", name: leaf.path, fate: $0, mayRestrict: false)
+      }
     }
     guard !Self.defaults.contains("\(leaf.path)=\(leaf.text)") else { return [] }
     switch leaf.path {
@@ -189,10 +191,12 @@ public struct KubeadmConfiguration {
       let isDefault: Bool =
         isAPIAddress ? ["0.0.0.0", "::"].contains(value) : Self.defaults.contains("\(name)=\(value)")
       guard !kept.contains(name), !isDefault else { return nil }
+      let title: String = name == Self.pluginFlag ? value : name
       let origin: String = "\(program.name)'s " + (name == Self.pluginFlag ? "admission plugin \(value)" : "--\(name)")
       if Self.wiring.contains(where: name.hasPrefix) {
         guard stated.contains(name) else { return nil }
-        return KubeadmSetting(origin: origin, fate: .lost(reason: "'martlet up' sets it"), mayRestrict: false)
+        return KubeadmSetting(
+          origin: origin, name: title, fate: .lost(reason: "'martlet up' sets it"), mayRestrict: false)
       }
       let fate: KubeadmSetting.Fate =
         switch (program.part, name) {
@@ -202,7 +206,7 @@ public struct KubeadmConfiguration {
         case ("store", "listen-metrics-urls"): .lost(reason: "--etcd-expose-metrics opens port 2381")
         default: .partFlag(part: program.part, name: name, value: machinePath(value, of: program))
         }
-      return KubeadmSetting(origin: origin, fate: fate, mayRestrict: name != "listen-metrics-urls")
+      return KubeadmSetting(origin: origin, name: title, fate: fate, mayRestrict: name != "listen-metrics-urls")
     }
   }
 

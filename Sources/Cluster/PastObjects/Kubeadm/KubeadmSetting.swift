@@ -9,20 +9,20 @@ public struct KubeadmSetting: Equatable, Sendable {
     case lost(reason: String)
   }
 
-  /// Where the administrator finds it, such as `KubeletConfiguration's maxPods`. The last word is its name.
+  /// Where the administrator finds it, such as `KubeletConfiguration's maxPods`.
   public let origin: String
+  /// The name of the field, of the flag without dashes, or of the admission plugin.
+  public let name: String
   public let fate: Fate
   /// False only if the cluster is known to allow nothing more without the setting.
   public let mayRestrict: Bool
 
-  public init(origin: String, fate: Fate, mayRestrict: Bool = true) {
+  public init(origin: String, name: String, fate: Fate, mayRestrict: Bool = true) {
     self.origin = origin
+    self.name = name
     self.fate = fate
     self.mayRestrict = mayRestrict
   }
-
-  /// The name of the field, of the flag without dashes, or of the admission plugin.
-  public var name: String { String(origin.split(separator: " ").last?.drop { $0 == "-" } ?? "") }
 
   /// The fields of a KubeletConfiguration as `FLAG=VALUE`.
   public static func flags(ofKubelet document: Value) -> [String] { KubeadmComponent.kubelet.flags(of: document) }
