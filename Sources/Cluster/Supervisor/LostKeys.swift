@@ -10,14 +10,16 @@ import RequestHandlers
 package enum LostKeys {
   /// Throws if a key is missing that a control-plane machine has used.
   ///
-  /// - Parameter isExternal: whether the machine uses an external store.
+  /// - Parameters:
+  ///   - isExternal: whether the machine uses an external store.
+  ///   - hadAllKeys: true for a machine that serves, or that was restored.
   package static func checkNoneIsMissing(
-    in directory: String, state: MachineState, isExternal: Bool, isRestored: Bool = false, signsTokens: Bool = true
+    in directory: String, state: MachineState, isExternal: Bool, hadAllKeys: Bool = false, signsTokens: Bool = true
   ) throws {
     // An API server writes these once it has all keys, and they outlast the loss of the whole `pki`.
     let hasServed: Bool = ["kubeconfig", "scheduler.kubeconfig"].allSatisfy { Disk.exists("\(directory)/\($0)") }
     let hasStore: Bool = isExternal || MemberData(machine: directory).storeCluster != nil
-    var used: [String] = hasStore && (hasServed || isRestored) ? ClusterKeys.required : []
+    var used: [String] = hasStore && (hasServed || hadAllKeys) ? ClusterKeys.required : []
     if hasStore, state.store?.peers.isEmpty == false { used += ["etcd/ca.crt", "etcd/ca.key"] }
     try ClusterPKI.checkNoKeyIsLost(in: directory, used: used, signsTokens: signsTokens)
   }
@@ -26,7 +28,7 @@ package enum LostKeys {
     let directory: String = options.directory
     do {
       try checkNoneIsMissing(
-        in: directory, state: state, isExternal: options.foreignStore != nil, isRestored: history.isFresh,
+        in: directory, state: state, isExternal: options.foreignStore != nil, hadAllKeys: history.isFresh,
         signsTokens: options.signsTokens)
     } catch { throw StartFailure(cause: error) }
     if let name = (try? ClusterKeys(dataDirectory: directory))?.retiredFile {

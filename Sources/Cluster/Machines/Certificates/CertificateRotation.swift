@@ -37,7 +37,9 @@ public final class CertificateRotation {
   public init(directory: String) throws {
     self.directory = directory
     let (endpoints, state) = (try DataDirectory.storeEndpoints(directory), try MachineState(directory: directory))
-    guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(5)) else {
+    guard
+      let records = RotationRecords(directory: directory, endpoints: endpoints, isOwnStore: true, timeout: .seconds(5))
+    else {
       throw StartFailure("certificates can't be rotated through an external store with TLS")
     }
     self.records = records

@@ -1,9 +1,7 @@
 import ClusterPlan
 import Diagnostics
-import EtcdTransport
 import Logging
 import Primitives
-import StoreMember
 
 /// A control-plane machine's side of a rotation, for one run of its parts.
 public final class RotationFollower {
@@ -28,13 +26,13 @@ public final class RotationFollower {
     directory: String, endpoints: [String], isOwnStore: Bool, address: IPAddress, externalAddress: IPAddress?,
     nodes: [String]
   ) {
-    let plain: StoreClient.Connect = HTTP2Transport.connector()
-    let connect: StoreClient.Connect = StoreFallback(directory: directory)
-      .wrapping(isOwnStore ? StoreGuard.verifyingListeners(plain, ofStoreIn: directory + "/store") : plain)
+    func connect(timeout: Duration) -> RotationRecords? {
+      RotationRecords(directory: directory, endpoints: endpoints, isOwnStore: isOwnStore, timeout: timeout)
+    }
     // A short timeout, because the supervisor can't restart a part while it waits for the store.
-    guard let records = RotationRecords(endpoints: endpoints, timeout: .seconds(1), connect: connect),
-      let recordsAtStart = RotationRecords(endpoints: endpoints, timeout: .seconds(5), connect: connect)
-    else { return nil }
+    guard let records = connect(timeout: .seconds(1)), let recordsAtStart = connect(timeout: .seconds(5)) else {
+      return nil
+    }
     self.recordsAtStart = recordsAtStart
     (self.directory, self.address, self.nodes, self.records) = (directory, "\(address)", nodes, records)
     self.externalAddress = externalAddress?.description

@@ -61,13 +61,15 @@ final class RotationRecords: Sendable {
   private let client: StoreClient
 
   /// Nil for a store that needs TLS: only the API server has its credentials.
-  init?(endpoints: [String], timeout: Duration, connect: @escaping StoreClient.Connect = HTTP2Transport.connector()) {
-    let parsed = endpoints.filter { !$0.hasPrefix("https:") }.compactMap { StoreClient.Endpoint($0) }
-    guard !parsed.isEmpty else { return nil }
-    var limits = StoreClient.Limits()
-    limits.requestTimeout = timeout
-    (limits.attemptTimeout, limits.connectTimeout) = (timeout, min(timeout, limits.connectTimeout))
-    client = StoreClient(endpoints: parsed, limits: limits, connect: connect)
+  ///
+  /// - Parameter isOwnStore: whether the endpoints are those of the machine's own members.
+  init?(directory: String, endpoints: [String], isOwnStore: Bool, timeout: Duration) {
+    guard
+      let client = StoreClient.ofMachine(
+        directory, endpoints: endpoints.filter { !$0.hasPrefix("https:") }, verifiesMembers: isOwnStore, apiServer: [],
+        timeout: timeout)
+    else { return nil }
+    self.client = client
   }
 
   deinit { client.close() }

@@ -4,7 +4,6 @@ import KubeClient
 import Linux
 import Machines
 import Primitives
-import RequestHandlers
 
 extension APIServers {
   var checks: [MachineCheck] { readiness + [keys] }
@@ -12,11 +11,14 @@ extension APIServers {
   /// A running server has its keys in memory, but backups and the next start need the files.
   private var keys: MachineCheck {
     let (directory, signsTokens): (String, Bool) = (shape.directory, shape.options.signsTokens)
+    let isExternal: Bool = shape.options.foreignStore != nil
     let disk: BlockingWork = BlockingWork()
     return MachineCheck { _ in
       let problem: String?? = await disk.run(within: MachineCheck.timeout) { () -> String? in
         do {
-          try ClusterPKI.checkNoKeyIsLost(in: directory, used: ClusterKeys.required, signsTokens: signsTokens)
+          try LostKeys.checkNoneIsMissing(
+            in: directory, state: (try? MachineState(directory: directory)) ?? MachineState(), isExternal: isExternal,
+            hadAllKeys: true, signsTokens: signsTokens)
           return nil
         } catch {
           // A record cuts a long text in the middle, which would leave only the advice to make a new key.
