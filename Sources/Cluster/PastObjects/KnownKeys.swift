@@ -31,12 +31,20 @@ public struct KnownKeys: Sendable {
   /// The data directory's own keys, unless they are a rehearsal's.
   var own: ClusterKeys?
   /// A line for each archive that couldn't be read.
-  public var warnings: [String] = []
+  public private(set) var failures: [String]
 
-  init(finds: [Find]) { self.finds = finds }
+  init(finds: [Find], failures: [String] = []) {
+    self.finds = finds
+    self.failures = failures
+  }
 
   /// Damaged files are passed over, because they must not keep a cluster from being restored.
-  public init(directory: String, snapshots folder: String, archives: [ArchiveSource], scratch: Scratch) async {
+  ///
+  /// - Parameter failures: a line for each archive that couldn't be listed.
+  public init(
+    directory: String, snapshots folder: String, archives: [ArchiveSource], failures: [String], scratch: Scratch
+  ) async {
+    self.failures = failures
     // An interrupted restore, a rehearsal or a rejoin has moved the machine's keys aside.
     let asides: [String] = Disk.names(in: directory).sorted().filter {
       $0.hasPrefix(OwnFiles.restorePrefix) || $0.hasPrefix(OwnFiles.asidePrefix)
@@ -52,9 +60,9 @@ public struct KnownKeys: Sendable {
   ///
   /// - Throws: if the newest rotation is known but its keys are not, or if only an unreadable archive could show it.
   public func successor(of keys: ClusterKeys) throws(StartFailure) -> Find? {
-    if let warning: String = warnings.first, own?.mark.descends(from: keys.mark) != true {
+    if let failure: String = failures.first, own?.mark.descends(from: keys.mark) != true {
       throw StartFailure(
-        "\(warning). So credentials that were revoked after the backup might work again. Restore on one of the "
+        "\(failure). So credentials that were revoked after the backup might work again. Restore on one of the "
           + "cluster's control-plane machines, or accept that with --undo-rotations; nothing was changed")
     }
     let later: [Find] = rotations(after: keys)
@@ -136,7 +144,7 @@ public struct KnownKeys: Sendable {
         guard let keys = ClusterKeys(attachments: files) else { continue }
         add(keys, at: archive.name, revision: catalog.spans.last?.endRevision ?? 0)
       } catch {
-        warnings.append("cannot look for newer keys in \(archive.name): \(error)")
+        failures.append("cannot look for newer keys in \(archive.name): \(error)")
       }
     }
   }

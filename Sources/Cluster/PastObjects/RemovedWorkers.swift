@@ -12,9 +12,13 @@ public struct RemovedWorkers {
   /// How many histories of an archive are replayed, the newest first. Some may be other clusters'.
   private static let mostHistories: Int = 2
 
+  private static var now: Timestamp { Timestamp(secondsSinceEpoch: Int64(Date().timeIntervalSince1970)) }
+
   private let restored: ClusterOutline
   /// The entries that revoke more than the backup's, by node name.
   public private(set) var added: [String: String] = [:]
+  /// A line for each archive that couldn't be replayed.
+  public private(set) var failures: [String] = []
   /// The revision of the newest state that was seen.
   private var revision: Int64
 
@@ -38,18 +42,40 @@ public struct RemovedWorkers {
   public mutating func add(_ archive: ArchiveSource, past: ClusterPast) async {
     for catalog in archive.catalogs.reversed().prefix(Self.mostHistories)
     where catalog.spans.last?.endRevision ?? 0 > revision {
-      let later: ClusterOutline? = try? await past.read(.latest, in: catalog, of: archive) {
-        try ClusterOutline($0, time: nil)
+      do { add(try await past.read(.latest, in: catalog, of: archive) { try ClusterOutline($0, time: nil) }) } catch {
+        failures.append("cannot look for removed workers in \(archive.name): \(error)")
       }
-      if let later { add(later) }
     }
   }
 
   public func puts(into state: PastState) throws -> [(key: String, value: [UInt8])] {
+    let prefix: String = PastState.prefix(of: "nodes")
+    let nodes: [PastObject] = try state.objects(below: prefix) { added[String($0.dropFirst(prefix.count))] != nil }
+    return try record(in: state)
+      + state.puts(of: nodes.map { PastObject(key: $0.key, object: Self.notReady($0.object)) })
+  }
+
+  /// A ready Node would get new pods, and would keep its machine from joining again under the same name.
+  static func notReady(_ node: Value) -> Value {
+    var node: Value = node
+    node["status"]["conditions"] = .array(
+      node["status"]["conditions"].elements.map { stored in
+        guard stored["type"] == "Ready" else { return stored }
+        var condition: Value = stored
+        condition["status"] = "Unknown"
+        condition["reason"] = "NodeStatusUnknown"
+        condition["message"] = "The node was removed after the backup."
+        condition["lastTransitionTime"] = Value(now)
+        return condition
+      })
+    return node
+  }
+
+  private func record(in state: PastState) throws -> [(key: String, value: [UInt8])] {
     let stored: PastObject? = try state.objects(below: Self.key, where: { $0 == Self.key }).first
     let metadata: Value = [
       "name": Value(Self.name), "namespace": "kube-system", "uid": Value(UUID().uuidString.lowercased()),
-      "creationTimestamp": Value(Timestamp(secondsSinceEpoch: Int64(Date().timeIntervalSince1970))),
+      "creationTimestamp": Value(Self.now),
     ]
     var map: Value = stored?.object ?? ["apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata]
     for node in added.keys.sorted() { map["data"][node] = Value(added[node]) }

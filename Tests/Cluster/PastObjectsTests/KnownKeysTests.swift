@@ -57,8 +57,7 @@ struct KnownKeysTests {
 
   @Test("an unreadable archive stops a restore, unless the machine has the cluster's keys itself")
   func unreadableArchive() throws {
-    var keys: KnownKeys = known()
-    keys.warnings = ["cannot look for newer keys in the bucket"]
+    var keys: KnownKeys = KnownKeys(finds: [], failures: ["cannot look for newer keys in the bucket"])
     #expect(throws: StartFailure.self) { try keys.successor(of: first) }
     keys.own = first
     #expect(try keys.successor(of: first) == nil)
@@ -102,6 +101,13 @@ struct KnownKeysTests {
     removed.add(outline("shop", ["a": "10", "b": "30", "c": "5"]))
     removed.add(outline("other", ["d": "40"]))
     #expect(removed.added == ["b": "30", "c": "5"])
+  }
+
+  @Test("a removed worker's Node returns as not ready")
+  func removedNode() {
+    let pressure: Value = ["type": "DiskPressure", "status": "False"]
+    let node = RemovedWorkers.notReady(["status": ["conditions": [pressure, ["type": "Ready", "status": "True"]]]])
+    #expect(node["status"]["conditions"].elements.map { $0["status"] } == ["False", "Unknown"])
   }
 
   @Test("a later encryption key writes, and the backup's still reads")

@@ -150,12 +150,12 @@ extension ClusterSnapshotCommand {
           var backup: ClusterBackup = whole
           let choice: RestoredKeys.Choice = try await keys.choose(
             for: &backup, of: &restore, place: origin.place, source: archive?.source, scratch: scratch)
-          let (revision, replaced) = try await plan(&restore, from: backup, isRunning: isRunning, in: scratch)
+          let (revision, replaced) = try await plan(
+            &restore, from: backup, archives: choice.archives, isRunning: isRunning, in: scratch)
           choice.keepEncryptionKeys(in: &backup, revision: revision, present: replaced)
           guard !dryRun else { return printNow("Nothing was changed.") }
           // An earlier restore's cluster has used revisions too, and its store may be lost or on another machine.
-          let sources: [ArchiveSource?] = [archive?.source, try? ArchiveSource(directory: origin.place.folder)]
-          let used: Int64 = RevisionBump.highestRevision(in: sources.flatMap { $0?.catalogs ?? [] })
+          let used: Int64 = RevisionBump.highestRevision(in: choice.archives.flatMap(\.catalogs))
           restore.bump =
             bumpRevision
             ?? RevisionBump.clearing(max(used, replaced, restore.history.claim.revision ?? 0), from: revision)
@@ -236,7 +236,8 @@ extension ClusterSnapshotCommand {
     ///
     /// - Returns: the revisions of the backup and of the store that it replaces.
     private func plan(
-      _ restore: inout ClusterRestore, from backup: ClusterBackup, isRunning: Bool, in scratch: Scratch
+      _ restore: inout ClusterRestore, from backup: ClusterBackup, archives: [ArchiveSource], isRunning: Bool,
+      in scratch: Scratch
     ) async throws -> (Int64, Int64) {
       // Damaged files of the machine must not keep it from being restored.
       let past: ClusterPast =
@@ -265,7 +266,7 @@ extension ClusterSnapshotCommand {
       }
       if !dryRun {
         restore.puts += try await keys.keepRemovals(
-          in: backup, restored, over: present, place: origin.place, past: past)
+          in: backup, restored, over: present, place: origin.place, archives: archives, past: past)
       }
       let (record, outcome): (HistoryRecord, String) = try await intent.decide(
         backup, servers: servers, in: directory, isRunning: isRunning)

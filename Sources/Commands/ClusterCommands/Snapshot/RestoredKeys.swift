@@ -3,6 +3,7 @@ import Backup
 import ClusterPlan
 import Diagnostics
 import EtcdTools
+import Linux
 import Machines
 import PastObjects
 import Primitives
@@ -11,8 +12,10 @@ import StoreMember
 
 /// Chooses the keys of a restored cluster: the newest that are known, unless a flag asks for the backup's.
 struct RestoredKeys: ParsableArguments {
-  /// What the choice of the encryption keys needs, once the restore knows the revisions.
+  /// What the later steps of the restore need, once it knows the revisions.
   struct Choice {
+    /// The archives that may show what happened after the backup.
+    let archives: [ArchiveSource]
     fileprivate let known: KnownKeys
     /// The backup's own keys; nil if the restore adds none to them.
     fileprivate let original: ClusterKeys?
@@ -44,9 +47,8 @@ struct RestoredKeys: ParsableArguments {
     scratch: Scratch
   ) async throws -> Choice {
     let (readable, failures): ([ArchiveSource], [String]) = await archives(at: place, beside: source)
-    var known: KnownKeys = await KnownKeys(
-      directory: restore.directory, snapshots: place.folder, archives: readable, scratch: scratch)
-    known.warnings += failures
+    let known: KnownKeys = await KnownKeys(
+      directory: restore.directory, snapshots: place.folder, archives: readable, failures: failures, scratch: scratch)
     let original: ClusterKeys? = backup.keys
     let given: ClusterKeys = try original ?? ClusterKeys(dataDirectory: restore.directory)
     guard !undoRotations else {
@@ -54,10 +56,11 @@ struct RestoredKeys: ParsableArguments {
         backup.keys = try original.undoingRotations(through: serial)
         printNow("The restore undoes later rotations, so the credentials that they revoked work again.")
       }
-      return Choice(known: known, original: nil)
+      return Choice(archives: readable, known: known, original: nil)
     }
-    for warning in known.warnings { printNow(LogLines.escaped("Warning: \(warning).")) }
-    if let find = try known.successor(of: given), let newer = find.keys {
+    let successor: KnownKeys.Find? = try known.successor(of: given)
+    for failure in known.failures { printNow(LogLines.escaped("Warning: \(failure).")) }
+    if let find = successor, let newer = find.keys {
       // A backup with keys replaces the machine's ranges too.
       if original == nil, backup.network == nil {
         backup.network = try MachineState(directory: restore.directory).network?.object
@@ -71,7 +74,7 @@ struct RestoredKeys: ParsableArguments {
         dataDirectory: backup.keys == nil ? restore.directory : nil, keyFile: nil, scratch: scratch)
       restore.puts += try past.read(backup, revoked.puts)
     }
-    return Choice(known: known, original: original)
+    return Choice(archives: readable, known: known, original: original)
   }
 
   /// Keeps the certificates of the workers revoked that were removed after the backup.
@@ -79,7 +82,7 @@ struct RestoredKeys: ParsableArguments {
   /// - Parameter present: the state of the machine's own store.
   func keepRemovals(
     in backup: ClusterBackup, _ restored: ClusterOutline, over present: ClusterOutline?, place: SnapshotPlace,
-    past: ClusterPast
+    archives: [ArchiveSource], past: ClusterPast
   ) async throws -> [(key: String, value: [UInt8])] {
     guard !undoRotations else { return [] }
     var removed: RemovedWorkers = RemovedWorkers(restoring: restored)
@@ -87,7 +90,10 @@ struct RestoredKeys: ParsableArguments {
     if let present, (try? HistoryRecord(directory: place.dataDirectory))?.claim.isRehearsal != true {
       removed.add(present)
     }
-    if let archive = try? await place.archive() { await removed.add(archive, past: past) }
+    for archive in archives { await removed.add(archive, past: past) }
+    for failure in removed.failures {
+      printNow(LogLines.escaped("Warning: \(failure). Repeat each later 'martlet remove' after the restore."))
+    }
     guard !removed.added.isEmpty else { return [] }
     let names: String = removed.added.keys.sorted().joined(separator: ", ")
     printNow(LogLines.escaped("The certificates of these removed workers stay revoked: \(names)."))
@@ -103,7 +109,10 @@ struct RestoredKeys: ParsableArguments {
     readable: [ArchiveSource], failures: [String]
   ) {
     var failures: [String] = []
-    var found: [ArchiveSource?] = [source, try? ArchiveSource(directory: place.folder)]
+    var found: [ArchiveSource?] = [source]
+    do { if try Disk.isPresent(place.folder) { found.append(try ArchiveSource(directory: place.folder)) } } catch {
+      failures.append("cannot look for newer keys in \(place.folder): \(error)")
+    }
     if source == nil, place.s3.etcdS3 {
       do { found.append(try await place.archive()) } catch {
         failures.append("cannot look for newer keys in the bucket: \(error)")
