@@ -9,6 +9,7 @@ import re
 import signal
 import subprocess
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from tools import Tool
@@ -56,11 +57,15 @@ class Job:
 
     def start(self) -> None:
         def prepare() -> None:
-            os.setpgrp()
-            if self.is_background:
-                os.nice(19)
-                with contextlib.suppress(OSError):
-                    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+            if not self.is_background:
+                return os.setpgrp()
+            # With autogroups the kernel shares processors among sessions first, and test clusters run in their own.
+            os.setsid()
+            with contextlib.suppress(OSError):
+                Path("/proc/self/autogroup").write_text("19")
+            os.nice(19)
+            with contextlib.suppress(OSError):
+                os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
 
         LOGS.mkdir(parents=True, exist_ok=True)
         self.began = time.monotonic()
@@ -112,7 +117,8 @@ def spare_seconds() -> float:
 
 
 class Pool:
-    def __init__(self) -> None:
+    def __init__(self, on_failure: Callable[[Job], None] = lambda _: None) -> None:
+        self.on_failure = on_failure
         self.running: list[Job] = []
         self.ended: list[Job] = []
         LOG.parent.mkdir(parents=True, exist_ok=True)
@@ -155,5 +161,7 @@ class Pool:
             self.ended.append(job)
             line = f"{'FAILED' if job.failure else 'ok':6} {job.seconds:6.1f} s  {job.name}"
             print(line, flush=True)
+            if job.failure:
+                self.on_failure(job)
             with LOG.open("a", encoding="utf-8") as log:
                 log.write(f"{job.output}{line}\n")

@@ -41,12 +41,16 @@ def excerpt(output: str) -> str:
     return "\n".join(line if index in shown else "[...]" for index, line in enumerate(lines) if {index, index - 1} & shown)
 
 
+def show_failure(job: Job) -> None:
+    say(f"{job.name} failed ({job.failure}); from {job.log}:")
+    print(excerpt(job.output), flush=True)
+
+
 def summarize(jobs: list[Job], reasons: list[str]) -> bool:
     """Returns whether the run has passed."""
     failed = [job for job in jobs if job.failure]
     for job in failed:
-        say(f"{job.name} failed ({job.failure}); from {job.log}:")
-        print(excerpt(job.output))
+        show_failure(job)
     skipped = {line for job in jobs for line in SKIP.findall(job.output)}
     is_complete = left_out(reasons + sorted(skipped))
     result = "FAILED: " + ", ".join(job.name for job in failed) if failed else "none failed"

@@ -207,7 +207,8 @@ def main() -> None:
     modules = {test.module for test in tests}
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: sys.exit(128 + number))
-    pool = Pool()
+    # A run that is cut off, as at CI's time limit, never reaches its summary.
+    pool = Pool(on_failure=report.show_failure)
     try:
         pool.run(script_jobs(early, True), 1)
         program = build(modules, tools_of(chosen), options)
