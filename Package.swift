@@ -523,7 +523,8 @@ func cLibrary(_ name: String, link: [LinkerSetting]? = nil) -> Target { .target(
   _ name: String, _ settings: [SwiftSetting] = strict, data: [String] = [], computes: Bool = false
 ) -> Target {
   // A failed expectation names its line without debugging information. A debugger needs the debug build.
-  let flags: [SwiftSetting] = (computes ? optimizedForSize : unoptimized) + inRelease("-gnone")
+  // The driver would take the `-g` that SwiftPM appends.
+  let flags: [SwiftSetting] = (computes ? optimizedForSize : unoptimized) + inRelease("-Xfrontend", "-gnone")
   return .testTarget(name: name, exclude: data, swiftSettings: settings + flags)
 }
 

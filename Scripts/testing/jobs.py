@@ -101,7 +101,7 @@ class Job:
 def may_start(job: Job, running: list[Job], width: int, extra: int = 0) -> bool:
     """`width` counts the cores. Up to `extra` more jobs may run, but those don't raise the limits of scarce tools."""
     if job.is_background:
-        return True
+        return sum(other.is_background for other in running) < width
     others = [other for other in running if not other.is_background]
     limits = {tool: 1 if tool.exclusive else max(1, width // tool.cores) for tool in job.tools if tool.exclusive or tool.cores > 1}
     return len(others) < width + extra and all(sum(tool in other.tools for other in others) < limit for tool, limit in limits.items())

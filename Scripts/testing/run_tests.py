@@ -26,6 +26,9 @@ from tools import Tool
 # A cluster's first node takes its machine's ports and routes.
 ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'ip link set lo up && exec "$@"', "isolated"]
 DURATIONS = Path(".build/test-durations.json")
+# The unit tests of these modules only compute, and read no clock. So they can use the time in which integration tests wait.
+COMPUTING_MODULES = {"ClusterPlanTests", "EtcdStorageTests", "EtcdWireTests", "FuzzTests", "MVCCTests", "PersistenceTests",
+                     "RaftTests", "SimulationTests"}
 
 
 def pattern(text: str) -> re.Pattern[str]:
@@ -162,10 +165,11 @@ def run(pool: Pool, program: list[str], tests: list[Test], scripts: list[Job], a
     width = workers or len(os.sched_getaffinity(0))
     extra = 0 if workers else 2 * width
     unit = swift_jobs([test for test in tests if not test.is_integration], program)
-    # A script makes the namespaces that it needs, so it may run beside any suite.
-    parallel = unit + [job for job in scripts if not job.is_background]
     integration = [test for test in tests if test.is_integration]
-    pool.run([job for job in scripts if job.is_background], 1)
+    for job in unit:
+        job.is_background = bool(integration) and not workers and job.name in COMPUTING_MODULES
+    # A script makes the namespaces that it needs, so it may run beside any suite.
+    parallel = unit + scripts
     if not integration or tools.call('"$@" true 2>/dev/null', *ISOLATED):
         pool.run(in_order(parallel + swift_jobs(integration, ISOLATED + program), durations), width, extra)
     else:
@@ -210,7 +214,7 @@ def main() -> None:
     # A run that is cut off, as at CI's time limit, never reaches its summary.
     pool = Pool(on_failure=report.show_failure)
     try:
-        pool.run(script_jobs(early, True), 1)
+        pool.run(script_jobs(early, True), len(early))
         program = build(modules, tools_of(chosen), options)
         if tests:
             check_catalog(program, known, modules)

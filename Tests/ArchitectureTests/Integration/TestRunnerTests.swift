@@ -88,6 +88,15 @@ import Testing
     #expect(try run(code).hasSuffix(passes ? "\nTrue\n" : "\nFalse\n"))
   }
 
+  @Test func backgroundJobsTakeNoSuitesPlace() throws {
+    let code = """
+      suite, idle = jobs.Job("suite", [], set()), jobs.Job("idle", [], set(), is_background=True)
+      cases = [(suite, [idle] * 2), (idle, [suite] * 2), (idle, [idle] * 2)]
+      print(*(jobs.may_start(job, running, 2) for job, running in cases))
+      """
+    #expect(try run(code).hasSuffix("True True False\n"))
+  }
+
   @Test func noTestEndsWithoutAReport() throws {
     let places = try run(#"print(*silent_skips.find(pathlib.Path(sys.argv[1], "Tests")))"#)
     #expect(places == "\n", "use #require, .enabled(if:), reportSkip or testkit.skips; see Docs/Internals/Testing.md")

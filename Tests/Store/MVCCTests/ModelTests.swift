@@ -366,7 +366,18 @@ struct ModelRun {
       if !store.isCompactionFinished {
         throw Mismatch(message: "seed \(seed): compaction didn't finish")
       }
-      try expect("\(store.allocatedBytes - store.auth.allocatedBytes)", "\(store.reachableBytes)", "memory in use")
+      let reachable = store.reachableBytes + Self.checksumBytes(of: store)
+      try expect("\(store.allocatedBytes - store.auth.allocatedBytes)", "\(reachable)", "memory in use")
     }
+  }
+
+  /// A spilled node has a checksum of eight bytes, and a spilled tombstone one of four.
+  private static func checksumBytes(of store: Store) -> Int {
+    var bytes = 0
+    let add = { (record: Record) in bytes += record.address.load(fromByteOffset: 21, as: UInt8.self) & 8 == 0 ? 0 : 4 }
+    store.root.tombstones.forEachElement { add(Record(address: $0)) }
+    Arena.forEachSuperseded(store.root, passedEvents: store.passedEvents, add)
+    for tree in [store.root.tombstones, store.root.events] { tree.forEachNode { bytes += $0.isSpilled ? 8 : 0 } }
+    return bytes
   }
 }

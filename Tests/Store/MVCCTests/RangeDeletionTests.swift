@@ -20,7 +20,7 @@ import Testing
     var random = RandomSource(seed: seed)
     let (bulk, single) = (Store(), Store())
     // Spilled nodes must keep their checksums through both kinds of deletion.
-    if seed > 0 { [bulk, single][Int(seed) - 1].limit(to: CountedValues().memory(inlineBytes: .max, spills: true)) }
+    if seed > 0 { [bulk, single][Int(seed) - 1].limit(to: CountedValues().memory(inlineBytes: 1 << 40, spills: true)) }
     for round in 0..<6 {
       // Each round puts every key or a part of them, so that live keys and tombstones interleave.
       let puts = stride(from: 0, to: Self.keys, by: round == 0 ? 1 : 1 + Int(random.below(5))).map {
@@ -52,7 +52,7 @@ import Testing
 
   private static func spilledStore() -> Store {
     let store = Store()
-    store.limit(to: CountedValues().memory(inlineBytes: .max, spills: true))
+    store.limit(to: CountedValues().memory(inlineBytes: 1 << 40, spills: true))
     _ = apply((0..<keys).map { .put(PutOperation(key: key($0), value: [1])) }, to: store)
     _ = apply([.delete(DeleteOperation(key: key(0), end: key(keys)))], to: store)
     return store

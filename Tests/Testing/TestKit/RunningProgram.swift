@@ -80,7 +80,13 @@ public final class RunningProgram: Sendable {
 
   /// Waits for the end; false if it did not come in time.
   public func waitUntilExit(seconds: Double) -> Bool {
-    waitUntil(seconds: seconds, every: 0.002) { !isRunning }
+    // Asking every few milliseconds would take a twentieth of a core for as long as a script runs.
+    var process = pollfd(fd: isRunning ? clinux_pidfd_open(processID) : -1, events: Int16(POLLIN), revents: 0)
+    defer { if process.fd >= 0 { close(process.fd) } }
+    return waitUntil(seconds: seconds, every: 0) {
+      if isRunning { poll(&process, 1, 100) }
+      return !isRunning
+    }
   }
 
   /// Sends a signal to this process alone.

@@ -75,21 +75,22 @@ final class EtcdctlSession {
     let ports = endpoints.split(separator: ",").compactMap { $0.split(separator: ":").last.flatMap { Int($0) } }
     guard ports.count > 1 else { return }
     _ = waitUntil(seconds: 20) {
-      let applied = ports.map { port in
-        (Loopback.get(port: port, path: "/metrics") ?? "").split(separator: "\n")
-          .first { $0.hasPrefix("etcd_server_proposals_applied_total ") }
-      }
-      return Set(applied).count == 1
+      Set(ports.map { Self.metric("etcd_server_proposals_applied_total", at: $0) }).count == 1
     }
+  }
+
+  /// This runs after every command, so it doesn't split the page into its thousand lines.
+  private static func metric(_ name: String, at port: Int) -> Double? {
+    guard let page = Loopback.get(port: port, path: "/metrics"), let start = page.range(of: "\n\(name) ")?.upperBound
+    else { return nil }
+    return Double(page[start...].prefix { !$0.isNewline })
   }
 
   /// How many watchers all members have, by their metrics.
   private var watchers: Int {
     endpoints.split(separator: ",").reduce(0) { sum, endpoint in
       let port = endpoint.split(separator: ":").last.flatMap { Int($0) } ?? 0
-      let page = Loopback.get(port: port, path: "/metrics") ?? ""
-      let line = page.split(separator: "\n").first { $0.hasPrefix("etcd_debugging_mvcc_watcher_total ") }
-      return sum + (line?.split(separator: " ").last.flatMap { Double($0) }.map { Int($0) } ?? 0)
+      return sum + Int(Self.metric("etcd_debugging_mvcc_watcher_total", at: port) ?? 0)
     }
   }
 
