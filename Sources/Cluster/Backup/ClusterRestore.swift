@@ -1,7 +1,6 @@
 import ClusterPlan
 import Foundation
 import KubeAPI
-import KubeClient
 import Linux
 import Machines
 import Persistence
@@ -12,8 +11,8 @@ import StoreMember
 
 /// Restores a snapshot into a new or used data directory, which becomes the first machine of the restored cluster.
 ///
-/// The new files are written to a staging folder. After that there are only renames: the old files are moved aside and
-/// the new ones into place. Nothing is deleted, so an interrupted restore can simply be run again.
+/// The new files are written to a staging folder. After that there are only the renames of a `RestoreSwap`, and nothing is
+/// deleted.
 public struct ClusterRestore {
   public let directory: String
   /// The client ports of the store members that a fresh `martlet up` starts.
@@ -40,12 +39,12 @@ public struct ClusterRestore {
     try checkNothingRuns()
     try backup.checkKeys(beside: directory)
     let (origin, keys): (String, ClusterKeys?) = (backup.origin, backup.keys)
-    let machine = try machineWithoutStore(
-      network: backup.network, nodeRanges: backup.nodeRanges, replacesNetwork: keys != nil)
     let staging = try StagingFolder(in: directory)
     defer { staging.remove() }
     // Keeps `martlet up` out until this process ends.
     guard try Preflight.tryLock(directory) == nil else { throw isRunning }
+    let machine = try machineWithoutStore(
+      network: backup.network, nodeRanges: backup.nodeRanges, replacesNetwork: keys != nil)
     let revision: Int64
     do {
       revision = try foundMembers(from: backup.store, in: staging.path + "/store")
@@ -72,7 +71,8 @@ public struct ClusterRestore {
     if history.claim.isRehearsal { outdated.append("kubeconfig") }
     // The nodes' kubeconfigs go with their certificates, without which a purge would leave them.
     if let keys { outdated += try foreignCredentials(beside: keys) + OwnFiles.nodeKubeconfigs(in: directory) }
-    return (revision, try swap(in: new, from: staging.path, outdated: outdated))
+    let swap: RestoreSwap = try RestoreSwap(in: directory, new: new, outdated: outdated)
+    return (revision, try swap.run(from: staging.path, in: directory))
   }
 
   // MARK: Checks
@@ -148,34 +148,5 @@ public struct ClusterRestore {
       ).rawValue
     }
     return revision
-  }
-
-  /// Moves the old files aside and the staged ones into place. Undoes the renames if one of them fails.
-  ///
-  /// - Parameter outdated: files that are moved aside without a replacement.
-  /// - Returns: the folder that holds the old files; nil if there were none.
-  private func swap(in new: [String], from staging: String, outdated: [String]) throws -> String? {
-    let old = try (Array(new.reversed()) + outdated).filter { try Disk.isPresent("\(directory)/\($0)") }
-    func folder(_ time: Int64) -> String { "\(directory)/\(OwnFiles.restorePrefix)\(time)" }
-    var time = Timestamp.now.secondsSinceEpoch
-    while access(folder(time), F_OK) == 0 { time += 1 }
-    let aside = folder(time)
-    if !old.isEmpty { mkdir(aside, 0o700) }
-    var moves: [(from: String, to: String)] = []
-    for name in old {
-      moves.append(("\(directory)/\(name)", aside + "/" + name.replacingOccurrences(of: "/", with: "-")))
-    }
-    for name in new { moves.append(("\(staging)/\(name)", "\(directory)/\(name)")) }
-    for (index, move) in moves.enumerated() where rename(move.from, move.to) != 0 {
-      let reason = errorText(errno)
-      // The undoing stops at a failure, so that the old store never returns beside the new keys.
-      let isUndone: Bool = moves[..<index].reversed().allSatisfy { rename($0.to, $0.from) == 0 }
-      rmdir(aside)
-      let outcome: String = isUndone ? "nothing was changed" : "the former files are in \(aside); restore again"
-      throw StartFailure("cannot move \(move.from) to \(move.to): \(reason); \(outcome)")
-    }
-    if !old.isEmpty { try SecretFiles(directory: aside).sync() }
-    try SecretFiles(directory: directory).sync()
-    return old.isEmpty ? nil : aside
   }
 }

@@ -49,6 +49,7 @@ public enum Preflight {
     _ = text.withCString { write(file, $0, strlen($0)) }
     // The descriptor stays open: closing it would give the lock up.
     heldLock.withLock { $0 = file }
+    try RestoreSwap.resume(in: directory)
     return nil
   }
 
