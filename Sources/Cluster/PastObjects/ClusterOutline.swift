@@ -45,6 +45,8 @@ public struct ClusterOutline: Sendable {
 
   public var hasVolumes: Bool { !volumes.isEmpty }
 
+  public var hasRemovedWorkers: Bool { !removedWorkers.isEmpty }
+
   public func hasVolume(named name: String) -> Bool { volumes[PastState.volumesPrefix + name] != nil }
 
   init() {}

@@ -7,7 +7,7 @@ import StoreMember
 
 /// Carries the revocations of `martlet remove` and `martlet leave` from later states of a cluster into its backup.
 public struct RemovedWorkers {
-  static let name: String = "martlet-removed-workers"
+  public static let name: String = "martlet-removed-workers"
   static let key: String = PastState.prefix(of: "configmaps") + "kube-system/" + name
   /// How many histories of an archive are replayed, the newest first. Some may be other clusters'.
   private static let mostHistories: Int = 2
@@ -25,6 +25,14 @@ public struct RemovedWorkers {
   public init(restoring restored: ClusterOutline) {
     self.restored = restored
     revision = restored.revision
+  }
+
+  /// For a restored cluster that runs, given its Namespace `kube-system` and its record, if it has one.
+  public init(namespace: Value, record: Value?) {
+    var outline: ClusterOutline = ClusterOutline()
+    outline.identity = AnyObjectView(namespace).uid
+    if let record { outline.take(record, at: Self.key) }
+    self.init(restoring: outline)
   }
 
   /// Ignores another cluster's state.
@@ -46,6 +54,14 @@ public struct RemovedWorkers {
         failures.append("cannot look for removed workers in \(archive.name): \(error)")
       }
     }
+  }
+
+  /// A record, or a new one, with the added entries.
+  public func adding(to record: Value?) -> Value {
+    let metadata: Value = ["name": Value(Self.name), "namespace": "kube-system"]
+    var map: Value = record ?? ["apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata]
+    for node in added.keys.sorted() { map["data"][node] = Value(added[node]) }
+    return map
   }
 
   public func puts(into state: PastState) throws -> [(key: String, value: [UInt8])] {
@@ -73,13 +89,10 @@ public struct RemovedWorkers {
 
   private func record(in state: PastState) throws -> [(key: String, value: [UInt8])] {
     let stored: PastObject? = try state.objects(below: Self.key, where: { $0 == Self.key }).first
-    let metadata: Value = [
-      "name": Value(Self.name), "namespace": "kube-system", "uid": Value(UUID().uuidString.lowercased()),
-      "creationTimestamp": Value(Self.now),
-    ]
-    var map: Value = stored?.object ?? ["apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata]
-    for node in added.keys.sorted() { map["data"][node] = Value(added[node]) }
+    var map: Value = adding(to: stored?.object)
     guard stored == nil else { return try state.puts(of: [PastObject(key: Self.key, object: map)]) }
+    map["metadata"]["uid"] = Value(UUID().uuidString.lowercased())
+    map["metadata"]["creationTimestamp"] = Value(Self.now)
     return [(key: Self.key, value: try state.values.value(ofNew: map, at: Self.key))]
   }
 }

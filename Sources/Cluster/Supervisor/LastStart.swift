@@ -55,6 +55,11 @@ extension LastStart {
       workingDirectory: service.workingDirectory ?? "/", isService: true)
   }
 
+  public func value(of flag: String) -> String? { UpOptions.value(of: flag, in: arguments) }
+
+  /// The absolute path of `--config`.
+  public var configFile: String? { value(of: "--config").map { $0.hasPrefix("/") ? $0 : "\(workingDirectory)/\($0)" } }
+
   /// The shell command that starts a restored machine with the same flags; nil if the last start wasn't `martlet up`.
   ///
   /// - Parameter words: flags that replace the recorded ones of their names, and their values, quoted for a shell.

@@ -57,6 +57,7 @@ struct RejoinCommand: AsyncParsableCommand {
     case .findPeer(let url): say("keeping this machine's store, and looking for its other members through \(url)")
     }
     try await Teardown.stop(directory, disablesService: false, keepsPods: !rejoin.changesHistory(plan))
+    if case .join(let target) = plan { try await RejoinedRemovals(directory: directory).carry(to: target) }
     try rejoin.apply(plan)
     Preflight.unlock()
     let last: LastStart? = LastStart.read(in: directory)

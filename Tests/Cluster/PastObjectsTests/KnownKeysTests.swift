@@ -101,6 +101,11 @@ struct KnownKeysTests {
     removed.add(outline("shop", ["a": "10", "b": "30", "c": "5"]))
     removed.add(outline("other", ["d": "40"]))
     #expect(removed.added == ["b": "30", "c": "5"])
+    let record: Value = ["data": ["a": "20", "e": "1"]]
+    var running = RemovedWorkers(namespace: ["metadata": ["uid": "shop"]], record: record)
+    running.add(outline("shop", ["a": "10", "b": "30"]))
+    let entries = running.adding(to: record)["data"].members.map { "\($0.key)=\($0.value.string ?? "")" }
+    #expect(entries.sorted() == ["a=20", "b=30", "e=1"])
   }
 
   @Test("a removed worker's Node returns as not ready")

@@ -24,6 +24,12 @@ import Testing
     #expect(command(after: ["up"], in: here, with: ["--data-dir", "/a"]) == "martlet up --data-dir /a --keep-pods")
   }
 
+  @Test func `a restore finds the store's ports and the configuration file`() {
+    let line = ["up", "--store-ports", "2379", "--config=up.yaml"]
+    let start = LastStart(ServiceSettings(commandLine: line, workingDirectory: "/srv", environment: [:]))
+    #expect(start.value(of: "--store-ports") == "2379" && start.configFile == "/srv/up.yaml")
+  }
+
   @Test func `the flags of a supervised node are none of martlet up`() {
     #expect(command(after: ["node", "--supervise"], in: "/", with: []) == nil)
   }

@@ -1,4 +1,5 @@
 import ClusterPlan
+import Primitives
 import RequestHandlers
 import Supervisor
 
@@ -7,8 +8,8 @@ extension Installation {
   func lostKey() -> String? {
     guard let machine: MachineState = try? state.get(), machine.apiServerURL != nil else { return nil }
     do {
-      try LostKeys.checkNoneIsMissing(in: directory, state: machine, isExternal: machine.storeURL == nil)
+      try LostKeys.checkFiles(in: directory, state: machine, isExternal: machine.storeURL == nil)
       return nil
-    } catch { return (error as? PKIError).map { "\($0)" } }
+    } catch { return error is PKIError || error is StartFailure ? "\(error)" : nil }
   }
 }

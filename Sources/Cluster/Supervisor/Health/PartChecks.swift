@@ -16,7 +16,7 @@ extension APIServers {
     return MachineCheck { _ in
       let problem: String?? = await disk.run(within: MachineCheck.timeout) { () -> String? in
         do {
-          try LostKeys.checkNoneIsMissing(
+          try LostKeys.checkFiles(
             in: directory, state: (try? MachineState(directory: directory)) ?? MachineState(), isExternal: isExternal,
             hadAllKeys: true, signsTokens: signsTokens)
           return nil

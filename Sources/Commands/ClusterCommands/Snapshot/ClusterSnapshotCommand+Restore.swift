@@ -124,8 +124,11 @@ extension ClusterSnapshotCommand {
         valueName: "names"))
     var acceptLoss: [String] = []
 
-    @Option(help: "Client ports of the store's members; must match --store-ports of 'martlet up'.")
-    var storePorts: String = "2379,22379,32379"
+    @Option(
+      help: ArgumentHelp(
+        "Client ports of the store's members; must match --store-ports of 'martlet up' (default: those of this "
+          + "machine's last start, or else 2379,22379,32379)."))
+    var storePorts: String?
 
     @Option(
       help: ArgumentHelp(
@@ -133,7 +136,15 @@ extension ClusterSnapshotCommand {
           + "may have seen, also of an earlier restore)."))
     var bumpRevision: Int64?
 
+    private static let usualPorts: String = "2379,22379,32379"
+
     private var directory: String { origin.place.dataDirectory }
+    private var isService: Bool { directory == SystemService.dataDirectory.map(DataDirectory.resolved) }
+
+    /// A backup holds no flags, so only a machine that has run knows them.
+    private var lastStart: LastStart? {
+      (isService ? try? ServiceSettings.load() : nil).map { LastStart($0) } ?? LastStart.read(in: directory)
+    }
 
     func run() async throws {
       try DataDirectory.checkIsUnambiguous(origin.place.dataDir)
@@ -225,7 +236,12 @@ extension ClusterSnapshotCommand {
     }
 
     private func ports() throws -> [Int] {
-      let ports: [Int] = try UpOptions.ports(storePorts, "--store-ports", most: 65_534)
+      let last: LastStart? = lastStart
+      let inFile: [String] =
+        last?.configFile.flatMap { try? UpConfigFile(path: $0) }?.arguments(of: "store-ports") ?? []
+      let text: String? =
+        storePorts ?? last?.value(of: "--store-ports") ?? UpOptions.value(of: "--store-ports", in: inFile)
+      let ports: [Int] = try UpOptions.ports(text ?? Self.usualPorts, "--store-ports", most: 65_534)
       guard Set(ports + ports.map { $0 + 1 }).count == 2 * ports.count else {
         throw UsageFailure("the ports overlap: each store port also uses the next port for peers")
       }
@@ -287,15 +303,12 @@ extension ClusterSnapshotCommand {
     private func report(_ outcome: (revision: Int64, aside: String?), of restore: ClusterRestore, flags: [String]) {
       print("Restored \(directory) at revision \(outcome.revision).")
       if let aside = outcome.aside { print("The previous data was moved to \(aside).") }
-      let isService: Bool = directory == SystemService.dataDirectory.map(DataDirectory.resolved)
       let isRehearsal: Bool = restore.history.claim.isRehearsal
       var words: [String] = isService ? ["--service"] : []
       words += ["--data-dir", directory.shellWord]
-      if restore.storePorts != [2379, 22379, 32379] { words += ["--store-ports", storePorts] }
+      let ports: String = restore.storePorts.map(String.init).joined(separator: ",")
+      if ports != Self.usualPorts { words += ["--store-ports", ports] }
       words += flags
-      // A backup holds no flags, so only a machine that has run knows them.
-      let service: ServiceSettings? = isService ? try? ServiceSettings.load() : nil
-      let lastStart: LastStart? = service.map { LastStart($0) } ?? LastStart.read(in: directory)
       let recorded: String? = lastStart?.commandAfterRestore(with: words)
       let advice: String =
         recorded != nil

@@ -235,6 +235,48 @@ class Replacements(ThreeAndAWorker):
         self.assertEqual(first.api.get("Node", "w")["metadata"]["uid"], uid)
 
 
+class RemovalsAfterTheBackup(Case):
+    def test_a_removal_holds_whichever_server_is_restored(self):
+        a = self.cluster.install("a")
+        self.cluster.found(a)
+        for name in "b", "c":
+            self.cluster.join(self.cluster.install(name))
+        self.cluster.join_worker(self.cluster.install("w"))
+        a, b, c, worker = self.cluster.hosts
+        backup, held = a.machine.disk / "backup.tar", worker.data / "node.kubeconfig"
+
+        def is_refused(host: Host) -> bool:
+            words = ["kubectl", "--kubeconfig", held, "--server", url(host), "get", "--raw", "/api/v1/services"]
+            done = worker.machine.run(words, check=False)
+            self.assertTrue(done.status == 0 or "certificate is revoked" in done.errors, done.errors)
+            return done.status != 0
+
+        command(a, "snapshot", "save", backup)
+        command(worker, "down")
+        command(c, "down")
+        command(a, "remove", "w", "--yes")
+        for host in a, b:
+            command(host, "down")
+
+        # c was off during the removal, so only a machine that rejoins knows of it.
+        command(c, "snapshot", "restore", backup)
+        c.up()
+        self.assertFalse(is_refused(c))
+        rejoin(a)
+        self.assertIn("removed after the backup: w", a.service.text)
+        self.assertTrue(is_refused(a) and is_refused(c))
+
+        for host in a, c:
+            command(host, "down")
+        self.assertIn("stay revoked: w", command(b, "snapshot", "restore", backup))
+        b.up()
+        self.assertTrue(is_refused(b))
+        self.assertFalse(is_ready(b.api.get("Node", "w")))
+        command(worker, "leave")
+        worker.launch(b.join_command()).wait_for_text(NODE_READY)
+        self.assertFalse(is_refused(b))
+
+
 class RestoresOnEveryServer(ThreeAndAWorker):
     def test_one_of_them_goes_on_and_the_others_rejoin_it(self):
         self.found(f"--virtual-ip={self.site.network.addresses(200)[0]}")
