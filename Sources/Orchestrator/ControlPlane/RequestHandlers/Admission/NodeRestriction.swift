@@ -249,8 +249,15 @@ extension ResourceDefinition {
 extension UserInfo {
   /// The node that this user is; nil for all others. The user `system:node:` is a node with an empty name.
   var nodeName: String? {
-    let prefix: String.UTF8View = "system:node:".utf8
-    guard groups.contains("system:nodes"), name.utf8.starts(with: prefix) else { return nil }
-    return String(Substring(name.utf8.dropFirst(prefix.count)))
+    guard groups.contains("system:nodes") else { return nil }
+    // Each request of a node asks this several times, and a string's view takes 800 instructions to compare the prefix.
+    let prefix: StaticString = "system:node:"
+    var name: String = name
+    return name.withUTF8 { bytes in
+      guard bytes.starts(with: UnsafeBufferPointer(start: prefix.utf8Start, count: prefix.utf8CodeUnitCount)) else {
+        return nil
+      }
+      return String(decoding: UnsafeBufferPointer(rebasing: bytes[prefix.utf8CodeUnitCount...]), as: UTF8.self)
+    }
   }
 }
