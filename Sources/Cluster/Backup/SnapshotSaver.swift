@@ -129,7 +129,7 @@ extension SnapshotSaver: BackupSource {
   /// The data directory of the machine's first store member, or the `pki` directory if the store runs elsewhere.
   public var idDirectory: String {
     let members: [String] = Disk.names(in: dataDirectory + "/store").map { "\(dataDirectory)/store/\($0)" }
-    return members.filter { Disk.exists($0 + "/LOCK") }.min() ?? dataDirectory + "/pki"
+    return members.filter { Disk.exists($0 + "/snap") }.min() ?? dataDirectory + "/pki"
   }
 
   public func saveCurrent(to path: String) async throws -> Int64 {

@@ -28,7 +28,9 @@ struct RejoinedRemovals {
       kubeconfig.servers = [server]
       try await add(former, by: APIClient(kubeconfig, userAgent: "martlet-rejoin"), attempts: Self.attempts)
     } catch {
-      throw StartFailure("cannot revoke the removed workers at \(server); run this command again", cause: error)
+      throw StartFailure(
+        "cannot revoke the removed workers at \(server): \(error). Try again; or repeat their removals there, "
+          + HistoryAdvice(directory: directory).leaveAndJoin)
     }
   }
 

@@ -215,7 +215,8 @@ struct CertificateFacts {
           ? rejoin : "restore a CA file from a snapshot; delete any other certificate and restart Martlet")
     }
     if let lostKey {
-      found.append(.failure("KeyMissing", lostKey, remedy: "put the current file back; backups and the next start need it"))
+      found.append(
+        .failure("KeyMissing", lostKey, remedy: "put the current file back; backups and the next start need it"))
     }
     let sorted = certificates.sorted { ($0.end, $0.path) < ($1.end, $1.path) }
     for certificate in sorted {
